@@ -1,4 +1,4 @@
-//! `emqx_ctl` for `cargo install`, which makes no links: runs `emqx ctl` of the program beside it.
+//! `emqx_ctl` for `cargo install`, which creates no symbolic links. It runs `emqx ctl` from the same directory.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};

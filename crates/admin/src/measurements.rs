@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::SlowSubscriptions;
-use node::{Node, Observation};
-use observe::slow_subscriptions::{Slow, SlowRanking};
+use node::{Node, ObserverHandle};
+use observe::slow_subscriptions::{SlowRanking, SlowSubscriber};
 use observe::topic_metrics::{TopicCounter, TopicCounts};
 use parking_lot::Mutex;
 use platform::Clock;
@@ -14,18 +14,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// Interval of the rates, and of the search for topics that other nodes have added.
+/// Interval for updating the rates, and for checking whether other nodes have added topics.
 const STEP: Duration = Duration::from_secs(1);
 
-/// Steps over which a rate is averaged, as in 4.4.
+/// Number of update intervals over which a rate is averaged, as in 4.4.
 const RATE_STEPS: f64 = 5.0;
 
-/// The observers on the shards, and the rates that are computed from their counts.
+/// Topic metrics and slow subscriptions: their observers on the shards, and the rates computed from their counts.
 pub struct Measurements {
     node: Arc<Node>,
-    topic_counter: Observation<TopicCounter>,
-    slow_ranking: Observation<SlowRanking>,
-    /// The topics and rules that the observers have. Locked during a change, so that the shards get the changes in order.
+    topic_counter: ObserverHandle<TopicCounter>,
+    slow_ranking: ObserverHandle<SlowRanking>,
+    /// The topics and slow subscription settings of the observers. Locked during a change, so the shards get changes in
+    /// order.
     applied: Mutex<(BTreeSet<String>, Option<SlowSubscriptions>)>,
     last_step: Mutex<(Option<Instant>, BTreeMap<String, TopicMetrics>)>,
 }
@@ -34,28 +35,28 @@ impl Measurements {
     pub fn new(node: &Arc<Node>) -> Measurements {
         Measurements {
             node: node.clone(),
-            slow_ranking: node.observe(Default::default()),
-            topic_counter: node.observe(Default::default()),
+            slow_ranking: node.add_observer(Default::default()),
+            topic_counter: node.add_observer(Default::default()),
             applied: Mutex::default(),
             last_step: Mutex::default(),
         }
     }
 
-    /// Keeps the rates of the topics, and applies changes by other nodes, for as long as it is polled.
+    /// Updates the rates of the topics, and applies changes made on other nodes. Runs until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         loop {
-            self.apply();
-            self.end_step().await;
+            self.update_observers();
+            self.update_rates().await;
             tokio::time::sleep(STEP).await;
         }
     }
 
-    /// Tells the shards what to measure, if that has changed.
-    pub fn apply(&self) {
+    /// Sends the measured topics and the slow subscription settings to the shards, if they have changed.
+    pub fn update_observers(&self) {
         let mut applied = self.applied.lock();
         let topics =
             self.measures_topics().then(|| self.node.shared.access_control.lists().watched_topics().clone());
-        let wanted = (topics.unwrap_or_default(), self.slow_rules());
+        let wanted = (topics.unwrap_or_default(), self.slow_subscription_settings());
         if *applied != wanted {
             *applied = wanted.clone();
             let (topics, rules) = wanted;
@@ -68,13 +69,13 @@ impl Measurements {
         self.node.settings().modules.loaded.is_on("emqx_mod_topic_metrics")
     }
 
-    /// The rules for slow subscriptions; `None` while their module is off.
-    fn slow_rules(&self) -> Option<SlowSubscriptions> {
+    /// Returns the settings for slow subscriptions; `None` while their module is off.
+    fn slow_subscription_settings(&self) -> Option<SlowSubscriptions> {
         let modules = &self.node.settings().modules;
         modules.loaded.is_on("emqx_mod_slow_subs").then(|| modules.slow_subscriptions.clone())
     }
 
-    async fn end_step(&self) {
+    async fn update_rates(&self) {
         let has_topics = !self.node.shared.access_control.lists().watched_topics().is_empty();
         let counts = if has_topics { self.topic_counts().await } else { BTreeMap::new() };
         let now = Instant::now();
@@ -83,13 +84,13 @@ impl Measurements {
         let before = std::mem::take(&mut last.1);
         let none = TopicMetrics::default();
         let metrics = |(topic, counts): (String, [u64; 9])| {
-            let rates = averaged(before.get(&topic).unwrap_or(&none), &counts, seconds);
+            let rates = moving_average_rates(before.get(&topic).unwrap_or(&none), &counts, seconds);
             (topic, TopicMetrics { counts, rates })
         };
         last.1 = counts.into_iter().map(metrics).collect();
     }
 
-    /// The present counts, with the rates of the last step.
+    /// Returns the current counts of each topic, with the most recently computed rates.
     pub async fn topic_metrics(&self) -> BTreeMap<String, TopicMetrics> {
         let counts = self.topic_counts().await;
         let last = self.last_step.lock();
@@ -112,12 +113,13 @@ impl Measurements {
         all.into_iter().map(|(topic, counts)| (topic, with_sums(counts))).collect()
     }
 
-    /// The slow subscriptions of this node; `None` if it does not look for them.
+    /// Returns the slow subscriptions of this node; `None` if their module is off.
     pub async fn slow_subscriptions(&self) -> Option<Vec<SlowSubscription>> {
-        let rules = self.slow_rules()?;
-        let mut all: Vec<Slow> = self.slow_ranking.ask(|ranking| ranking.slow(Clock::epoch())).await.concat();
+        let rules = self.slow_subscription_settings()?;
+        let mut all: Vec<SlowSubscriber> =
+            self.slow_ranking.ask(|ranking| ranking.slow_subscriptions(Clock::epoch())).await.concat();
         all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
-        let json = |slow: Slow| SlowSubscription {
+        let json = |slow: SlowSubscriber| SlowSubscription {
             clientid: slow.client.into(),
             node: self.node.name.clone(),
             topic: slow.topic.into(),
@@ -127,10 +129,10 @@ impl Measurements {
         Some(all.into_iter().take(rules.top_k_num).map(json).collect())
     }
 
-    /// Returns false if this node does not look for slow subscriptions.
-    pub fn forget_slow(&self) -> bool {
+    /// Clears the list of slow subscriptions. Returns false if their module is off.
+    pub fn clear_slow_subscriptions(&self) -> bool {
         self.slow_ranking.update(SlowRanking::clear);
-        self.slow_rules().is_some()
+        self.slow_subscription_settings().is_some()
     }
 }
 
@@ -159,11 +161,11 @@ const METRICS: [&str; 9] = [
     "messages.out",
 ];
 
-/// Messages of a topic: received by QoS, sent by QoS, dropped without a subscriber, and the sums of the former two.
+/// Message counts of a topic: received by QoS, sent by QoS, dropped without a subscriber, total received and total sent.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct TopicMetrics {
     pub counts: [u64; 9],
-    /// Per second.
+    /// The rate of each count, per second.
     pub rates: [f64; 9],
 }
 
@@ -183,14 +185,14 @@ impl TopicMetrics {
     }
 }
 
-/// Adds the number of all received and all sent messages.
+/// Appends the totals of received and of sent messages to the counts.
 fn with_sums(counts: TopicCounts) -> [u64; 9] {
     let [in0, in1, in2, out0, out1, out2, dropped] = counts;
     [in0, in1, in2, out0, out1, out2, dropped, in0 + in1 + in2, out0 + out1 + out2]
 }
 
-/// Returns the rates after a step of so many seconds.
-fn averaged(before: &TopicMetrics, counts: &[u64; 9], seconds: f64) -> [f64; 9] {
+/// Returns the moving averages of the rates, updated with an interval of `seconds`.
+fn moving_average_rates(before: &TopicMetrics, counts: &[u64; 9], seconds: f64) -> [f64; 9] {
     std::array::from_fn(|at| {
         let rate = counts[at].saturating_sub(before.counts[at]) as f64 / seconds;
         (before.rates[at] * (RATE_STEPS - 1.0) + rate) / RATE_STEPS
@@ -206,7 +208,7 @@ mod tests {
         let mut metrics = TopicMetrics::default();
         for step in 1..=40 {
             let counts = with_sums([step * 10, 0, 0, 0, 0, 0, 0]);
-            metrics = TopicMetrics { rates: averaged(&metrics, &counts, 1.0), counts };
+            metrics = TopicMetrics { rates: moving_average_rates(&metrics, &counts, 1.0), counts };
         }
         assert!((9.9..=10.0).contains(&metrics.rates[0]) && metrics.rates[7] == metrics.rates[0]);
         assert_eq!((metrics.counts[7], metrics.rates[8]), (400, 0.0));

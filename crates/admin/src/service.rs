@@ -36,12 +36,12 @@ pub struct Service {
     admin: Arc<Admin>,
     stop_socket: oneshot::Sender<()>,
     socket: JoinHandle<()>,
-    /// Tasks that may be cut off at any point.
+    /// Background tasks that may be aborted at any point.
     tasks: JoinSet<()>,
 }
 
 impl Service {
-    /// Starts everything. Must be called on the control thread, before its first turn.
+    /// Starts the administration service. Must be called on the control thread, before its event loop first runs.
     pub fn start(
         node: &Arc<Node>,
         metrics: Arc<Metrics>,
@@ -83,7 +83,7 @@ impl Service {
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
         });
-        serve_peers(&admin);
+        register_query_responder(&admin);
         let (stop_socket, stopped) = oneshot::channel();
         let stopped = async { stopped.await.unwrap_or(()) };
         let socket = spawn_local(socket::serve(socket, router::for_socket(&admin), stopped));
@@ -93,20 +93,20 @@ impl Service {
 
         let mut tasks = JoinSet::new();
         tasks.spawn_local(Plugins::new(admin.clone(), router::for_port).run(plugin_requests));
-        tasks.spawn_local(recreate_configured(
+        tasks.spawn_local(recreate_accounts_on_leave(
             admin.clone(),
-            node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
+            node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
         ));
-        tasks.spawn_local(admin.rules.clone().keep_applied());
-        tasks.spawn_local(crate::api::rules::open_after_joins(admin.clone()));
+        tasks.spawn_local(admin.rules.clone().run_apply_loop());
+        tasks.spawn_local(crate::api::rules::admit_clients_after_joins(admin.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
-        tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
+        tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
-        tasks.spawn_local(monitor::keep_history(admin.clone()));
+        tasks.spawn_local(monitor::run_load_history(admin.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
-        tasks.spawn_local(crate::exposures::watch(node.clone()));
-        tasks.spawn_local(follow_settings(admin.clone()));
+        tasks.spawn_local(crate::exposures::maintain_alarms(node.clone()));
+        tasks.spawn_local(run_backups_and_audit(admin.clone()));
         Ok(Service { admin, stop_socket, socket, tasks })
     }
 
@@ -121,22 +121,23 @@ impl Service {
         users::create_configured(&self.admin.node).await;
     }
 
-    /// Continues the evacuation of the last run, and returns `true` if there is one.
+    /// Resumes an evacuation that was active when the node last stopped. Returns `true` if there is one.
     pub async fn resume_evacuation(&self) -> bool {
-        self.admin.donor.resume().await
+        self.admin.donor.resume_evacuation().await
     }
 
-    /// Returns when the stored rules run. No message must be published before that.
+    /// Waits until the stored rules are active. No message may be published before that.
     pub async fn apply_rules(&self) {
         self.admin.rules.apply().await;
     }
 
-    /// Waits for the rules that were made while this node was down. Without them it would acknowledge messages that no sink gets.
+    /// Waits for rules that were created while this node was down. Without them it would acknowledge messages that no sink
+    /// gets.
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
-        crate::api::rules::open_after_join(&self.admin).await;
+        crate::api::rules::admit_clients_after_join(&self.admin).await;
         if self.admin.node.shared.has_current_log.load(std::sync::atomic::Ordering::Relaxed)
-            && tokio::time::timeout(LIMIT, crate::api::rules::catch_up(&self.admin)).await.is_err()
+            && tokio::time::timeout(LIMIT, crate::api::rules::wait_for_same_rules(&self.admin)).await.is_err()
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");
         }
@@ -147,20 +148,20 @@ impl Service {
         rollout::catch_up(&self.admin).await;
     }
 
-    /// Reads the configuration files again after each of these signals.
-    pub fn reload_on(&mut self, hangup: tokio::signal::unix::Signal) {
-        self.tasks.spawn_local(changes::reload_on(hangup, self.admin.clone()));
+    /// Reloads the configuration files after each SIGHUP.
+    pub fn reload_on_sighup(&mut self, hangup: tokio::signal::unix::Signal) {
+        self.tasks.spawn_local(changes::reload_on_sighup(hangup, self.admin.clone()));
     }
 
     /// Begins to create the applications of `management.bootstrap_apps_file`.
     pub fn create_configured_applications(&mut self) {
         let admin = self.admin.clone();
-        self.tasks.spawn_local(async move { admin.accounts.create_configured().await });
+        self.tasks.spawn_local(async move { admin.accounts.create_bootstrap_apps().await });
     }
 
-    /// Ends the rebalance that this node coordinates, as its donors take no clients and no sessions. Does not wait for their answers.
+    /// Aborts the rebalance that this node coordinates, so that its donors accept clients and sessions again. Does not wait.
     pub fn end_rebalance(&self) {
-        spawn_local(coordinator::give_up(self.admin.clone()));
+        spawn_local(coordinator::abort_rebalance(self.admin.clone()));
     }
 
     /// Ends the background tasks. The API still answers while the node stops.
@@ -176,20 +177,20 @@ impl Service {
     }
 }
 
-/// Runs the backups and the audit file by the settings in force.
-async fn follow_settings(admin: Arc<Admin>) {
+/// Runs the scheduled backups and configures the audit file, and updates both when the settings change.
+async fn run_backups_and_audit(admin: Arc<Admin>) {
     let Admin { node, transfer, audit, .. } = &*admin;
-    let back_up = |schedule| backups::make(schedule, transfer.clone(), node.control.clone());
+    let back_up = |schedule| backups::run_backup_schedule(schedule, transfer.clone(), node.control.clone());
     tokio::join!(
-        node.clone().follow(|settings| settings.backups, back_up),
-        node.clone().follow(|settings| settings.log.audit.clone(), |file| audit.configure(file)),
+        node.clone().run_with_settings(|settings| settings.backups, back_up),
+        node.clone().run_with_settings(|settings| settings.log.audit.clone(), |file| audit.configure(file)),
     );
 }
 
-/// Registers this node's replies to the queries of other nodes.
-fn serve_peers(admin: &Arc<Admin>) {
+/// Registers the callback that replies to the queries of other nodes.
+fn register_query_responder(admin: &Arc<Admin>) {
     let weak = Arc::downgrade(admin);
-    admin.node.watch(move |event| {
+    admin.node.watch_events(move |event| {
         let (NodeEvent::PeerQuery { request, body }, Some(admin)) = (event, weak.upgrade()) else { return };
         let query = body.to_vec();
         spawn_local(async move {
@@ -202,11 +203,11 @@ fn serve_peers(admin: &Arc<Admin>) {
     });
 }
 
-/// Creates the users and applications of the configuration again each time that this node has left a cluster and deleted its data.
-async fn recreate_configured(admin: Arc<Admin>, is_alone: Arc<Notify>) {
+/// Recreates the configured users and applications each time that this node has left a cluster and deleted its data.
+async fn recreate_accounts_on_leave(admin: Arc<Admin>, is_alone: Arc<Notify>) {
     loop {
         is_alone.notified().await;
         users::create_configured(&admin.node).await;
-        admin.accounts.create_configured().await;
+        admin.accounts.create_bootstrap_apps().await;
     }
 }

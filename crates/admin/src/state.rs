@@ -37,12 +37,12 @@ pub struct Admin {
     pub rebalance: tokio::sync::watch::Sender<Option<(u64, Rebalance)>>,
     pub http_ports: HttpPorts,
     pub plugins: PluginsHandle,
-    /// Locked while this node takes a change of settings through the cluster.
+    /// Locked while this node coordinates a change of settings in the cluster.
     pub settings_turn: tokio::sync::Mutex<()>,
     pub rules: RuleStore,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,
-    /// Locked during a change, so that the shards get the changes in order.
+    /// The open traces. Locked during a change, so that the shards get the changes in order.
     pub traces: tokio::sync::Mutex<OpenTraces>,
     pub measurements: Arc<Measurements>,
     /// Time and result of the last check whether another member would serve clients better. Locked while the members are queried.

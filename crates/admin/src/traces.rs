@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use auth::ClusterTrace;
-use node::Observation;
+use node::ObserverHandle;
 use observe::message_trace::{MessageTrace, MessageTracer};
 use observe::packet_trace::Trace;
 use schemars::JsonSchema;
@@ -13,20 +13,20 @@ use serde::{Deserialize, Serialize};
 /// The traces that this node writes.
 #[derive(Default)]
 pub struct OpenTraces {
-    /// Started on this node alone.
-    pub own: Vec<(Trace, Observation<Trace>)>,
-    /// Started on all nodes.
+    /// The traces that were started on this node only.
+    pub own: Vec<(Trace, ObserverHandle<Trace>)>,
+    /// The traces that were started on all nodes.
     pub cluster: AppliedTraces,
     /// The running message trace, or the last one.
     pub messages: Option<LastMessageTrace>,
 }
 
-/// The traces on all nodes, as this node has applied them.
+/// The cluster-wide traces, as this node has applied them.
 #[derive(Default)]
 pub struct AppliedTraces {
-    /// The running ones, by name. Without a [`Trace`] if its file cannot be opened.
-    pub running: BTreeMap<String, (ClusterTrace, Option<Observation<Trace>>)>,
-    /// The names of the files that belong to a trace. Other files are deleted.
+    /// The running traces, by name. The [`Trace`] is `None` if its file cannot be opened.
+    pub running: BTreeMap<String, (ClusterTrace, Option<ObserverHandle<Trace>>)>,
+    /// The file names of all existing traces. Other trace files are deleted.
     pub files: Option<BTreeSet<String>>,
 }
 
@@ -34,8 +34,8 @@ pub struct AppliedTraces {
 pub struct LastMessageTrace {
     pub wanted: Wanted,
     pub until: u64,
-    /// Present until the end.
-    pub tracer: Option<Observation<MessageTracer>>,
+    /// The observer that records the messages; `None` after the trace has ended.
+    pub tracer: Option<ObserverHandle<MessageTracer>>,
     pub trace: Arc<MessageTrace>,
 }
 

@@ -1,4 +1,4 @@
-//! The state that all shards share, and its changes when plugins are loaded.
+//! The authentication and ACL state that all shards share, and how it changes when plugins are loaded.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -11,12 +11,12 @@ use parking_lot::RwLock;
 use crate::acl_file::{self, RuleFile};
 use crate::back_end::BackEnd;
 use crate::back_end::limiter::BackEndMetrics;
-use crate::back_end::shipped_acl::{Trial, UnansweredAcl};
+use crate::back_end::shipped_acl::{DefaultAclTrial, UnansweredAcl};
 use crate::back_end::thread::BackEndThread;
 use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists};
 use crate::method::Method;
-use crate::scram::{Exchange, Mechanism, ScramKeys};
+use crate::scram::{Mechanism, ScramExchange, ScramKeys};
 use crate::sources::Sources;
 use crate::store::AccessStore;
 use crate::worker_pool::WorkerPool;
@@ -26,7 +26,7 @@ pub const FILE_MODULE: &str = "emqx_mod_acl_internal";
 
 /// A plugin of EMQ X 4.4 whose scripts may decide who connects.
 pub const LUA_PLUGIN: &str = "emqx_lua_hook";
-/// Advice for its users.
+/// Migration advice for users of the Lua plugin.
 pub const LUA_REPLACEMENT: &str =
     "Move Lua scripts to a hook server (emqx_exhook), which has the same hooks, or to rules";
 
@@ -34,9 +34,9 @@ pub const LUA_REPLACEMENT: &str =
 pub struct AccessControl {
     pub(crate) sources: ArcSwap<Sources>,
     lists: Arc<RwLock<Lists>>,
-    /// Threads for login methods that take time.
+    /// Worker threads for CPU-heavy authentication, such as password hashing.
     pub(crate) workers: WorkerPool,
-    /// Starts with the first back end.
+    /// The thread for requests to back ends. It starts when the first back end is opened.
     pub(crate) thread: OnceLock<BackEndThread>,
     /// The secret that the nodes of the cluster share.
     cookie: Secret,
@@ -56,8 +56,8 @@ impl AccessControl {
         check_plugins(settings)?;
         let none = Sources { lists: store.lists(), version: store.version(), ..Sources::default() };
         let access = AccessControl::new(none, settings.node.cookie.clone());
-        access.install(access.prepare_rules(settings)?);
-        access.install(access.prepare_back_ends(settings, back_ends)?);
+        access.install_sources(access.prepare_rules(settings)?);
+        access.install_sources(access.prepare_back_ends(settings, back_ends)?);
         Ok(access)
     }
 
@@ -71,18 +71,18 @@ impl AccessControl {
         }
     }
 
-    /// Returns the sources with `acl_file` read again. Nothing changes before [`AccessControl::install`].
+    /// Returns new auth sources with `acl_file` reloaded. They take effect only with [`AccessControl::install_sources`].
     ///
     /// # Errors
     /// The file cannot be read, or contains a line that is not a rule.
     pub fn prepare_rules(&self, settings: &Settings) -> Result<Sources, String> {
         let rules = acl_file(settings).as_deref().map(read_and_warn).transpose()?.unwrap_or_default();
         let current = self.sources();
-        Ok(current.next(settings, Arc::new(rules), current.back_ends.clone()))
+        Ok(current.with_settings(settings, Arc::new(rules), current.back_ends.clone()))
     }
 
-    /// Returns the sources with the back ends of the settings. Back ends that are not in `opened` keep their connections. Nothing
-    /// changes before [`AccessControl::install`].
+    /// Returns new auth sources with the configured back ends. Back ends that are not in `opened` keep their connections.
+    /// The result takes effect only with [`AccessControl::install_sources`].
     ///
     /// # Errors
     /// The thread for back ends cannot start.
@@ -96,47 +96,48 @@ impl AccessControl {
         for source in &settings.back_ends.all {
             match opened.iter().find(|new| new.name() == source.name) {
                 Some(new) => {
-                    let trial =
-                        |line| Trial::new(new, line, &settings.node.data_dir, current.version.clone());
-                    all.push(self.thread()?.open(new.clone(), source.shipped_acl().and_then(trial)));
+                    let trial = |line| {
+                        DefaultAclTrial::new(new, line, &settings.node.data_dir, current.version.clone())
+                    };
+                    all.push(self.back_end_thread()?.open(new.clone(), source.shipped_acl().and_then(trial)));
                 }
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
             }
         }
-        Ok(current.next(settings, current.rules.clone(), all))
+        Ok(current.with_settings(settings, current.rules.clone(), all))
     }
 
-    pub(crate) fn thread(&self) -> Result<&BackEndThread, String> {
+    pub(crate) fn back_end_thread(&self) -> Result<&BackEndThread, String> {
         match self.thread.get() {
             Some(thread) => Ok(thread),
             None => BackEndThread::start().map(|started| self.thread.get_or_init(|| started)),
         }
     }
 
-    /// Puts sources in force. Each shard has a reference of its own, and has to be told afterwards.
-    pub fn install(&self, sources: Sources) {
-        self.sources.rcu(|current| sources.clone().succeed(current, current.hook.clone()));
+    /// Activates new auth sources. Each shard holds its own reference, so the caller must notify the shards afterwards.
+    pub fn install_sources(&self, sources: Sources) {
+        self.sources.rcu(|current| sources.clone().into_next_generation(current, current.hook.clone()));
     }
 
-    /// Starts the thread that the ACL of a hook needs.
+    /// Starts the back-end thread, which a hook needs for ACL checks.
     ///
     /// # Errors
     /// The thread cannot start.
     pub fn prepare_hook(&self) -> Result<(), String> {
-        self.thread().map(drop)
+        self.back_end_thread().map(drop)
     }
 
-    /// Replaces the hook, and keeps the other sources. The shards have to be told afterwards.
+    /// Replaces the access hook, and keeps the other auth sources. The caller must notify the shards afterwards.
     pub fn set_hook(&self, hook: Option<Arc<dyn AccessHook>>) {
-        self.sources.rcu(|current| Sources::clone(current).succeed(current, hook.clone()));
+        self.sources.rcu(|current| Sources::clone(current).into_next_generation(current, hook.clone()));
     }
 
-    /// Returns the sources that are in force.
+    /// Returns the active authentication and ACL sources.
     pub fn sources(&self) -> Arc<Sources> {
         self.sources.load_full()
     }
 
-    /// Returns the time after which any back end has answered a request or failed.
+    /// Returns the maximum time that a request to any back end can take before it is answered or fails.
     pub fn back_end_time_limit(&self) -> Duration {
         let sources = self.sources.load();
         let of_hook = sources.hook.as_ref().map(|hook| hook.time_limit());
@@ -150,32 +151,33 @@ impl AccessControl {
     }
 
     /// Returns the metrics of all back ends.
-    pub fn back_ends(&self) -> Vec<BackEndMetrics> {
+    pub fn back_end_metrics(&self) -> Vec<BackEndMetrics> {
         self.sources.load().back_ends.iter().map(|open| open.metrics()).collect()
     }
 
-    /// Returns the shipped ACL lines that have only failed so far.
+    /// Returns the ACL queries or URLs that still have their default value and have never succeeded.
     pub fn unanswered_acls(&self) -> Vec<UnansweredAcl> {
         self.sources.load().back_ends.iter().filter_map(|open| open.unanswered()).collect()
     }
 
-    /// Takes the first message of a client that logs in by SCRAM, and returns the answer. `None`: the message is invalid.
-    pub fn begin_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<(Exchange, String)> {
-        Exchange::begin(mechanism, message, |name| {
+    /// Handles the first SCRAM message of a client, and returns the server's reply. Returns `None` if the message is
+    /// invalid.
+    pub fn begin_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<(ScramExchange, String)> {
+        ScramExchange::begin(mechanism, message, |name| {
             let known = self.lists().user(Kind::Username, name).and_then(|user| user.scram.clone());
             known
                 .filter(|_| self.sources.load().has_built_in)
-                .unwrap_or_else(|| ScramKeys::stand_in(name, self.cookie.reveal()))
+                .unwrap_or_else(|| ScramKeys::dummy(name, self.cookie.reveal()))
         })
     }
 
-    /// Returns the bans, users and ACL entries. Changes wait until the guard is dropped.
+    /// Returns a read guard for the bans, users and ACL entries. Writers block until the guard is dropped.
     pub fn lists(&self) -> parking_lot::RwLockReadGuard<'_, Lists> {
         self.lists.read()
     }
 }
 
-/// Checks that no plugin is switched on that decides who may connect and that this version does not have.
+/// Checks that the settings enable no authentication plugin that this version lacks.
 ///
 /// # Errors
 /// A text for the operator with the names of the plugins.

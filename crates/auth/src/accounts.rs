@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lists::Kind;
 
-/// Kind of account. Each kind logs in on ports of its own.
+/// Kind of account. Applications and dashboard users log in on separate ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum AccountKind {
     Application,
@@ -13,8 +13,8 @@ pub enum AccountKind {
 }
 
 impl AccountKind {
-    /// Returns the kind of name in the record keys: every version of FlockMQ replicates records of these kinds.
-    pub(crate) fn names(self) -> Kind {
+    /// Returns the [`Kind`] used in this account kind's record keys. Every version of FlockMQ replicates these kinds.
+    pub(crate) fn record_key_kind(self) -> Kind {
         match self {
             AccountKind::Application => Kind::ClientId,
             AccountKind::User => Kind::Username,
@@ -47,27 +47,27 @@ pub struct Account {
     /// Password hash for [`super::passwords::verify`].
     pub hash: String,
     pub role: Role,
-    /// Name of an application for people.
+    /// Display name of an application.
     pub name: String,
     /// `desc` of an application, `tags` of a user.
     pub description: String,
     /// False if the account is locked.
     pub enabled: bool,
-    /// End of the account in seconds since 1970.
+    /// Expiry time of the account, in seconds since 1970.
     pub expires_at: Option<u64>,
 }
 
 impl Account {
     /// Returns the record key of an account.
     pub fn key(kind: AccountKind, name: &str) -> Vec<u8> {
-        format!("{ACCOUNT}\0{}\0{name}", kind.names().word()).into_bytes()
+        format!("{ACCOUNT}\0{}\0{name}", kind.record_key_kind().word()).into_bytes()
     }
 
     /// True if the account may log in at `now` (seconds since 1970).
-    pub fn is_open(&self, now: u64) -> bool {
+    pub fn may_log_in(&self, now: u64) -> bool {
         self.enabled && self.expires_at.is_none_or(|end| end > now)
     }
 }
 
-/// First word of the record keys.
+/// First word of the record key of every account.
 pub(crate) const ACCOUNT: &str = "account";

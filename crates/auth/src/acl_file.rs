@@ -5,7 +5,7 @@ use std::path::Path;
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{QoS, Verdict};
 use config::erlang_term::{self, Term};
-use config::foreign_file::{self, Expected};
+use config::foreign_file::{self, ExpectedFormat};
 use config::text_file;
 
 /// Contents of an `acl_file`.
@@ -14,7 +14,7 @@ pub struct RuleFile {
     pub rules: Rules,
     /// For each rule its line and its text: `acl.conf line 12: {deny,all}`.
     pub sources: Vec<String>,
-    /// One line for each rule that probably does not mean what its author thinks.
+    /// One warning for each rule that probably does not do what its author intended.
     pub warnings: Vec<String>,
 }
 
@@ -28,24 +28,27 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
     let name_file = |lines: Vec<String>| -> Vec<String> {
         lines.into_iter().map(|line| format!("{shown}: {line}")).collect()
     };
-    let RuleFile { rules, sources, warnings } = rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
+    let RuleFile { rules, sources, warnings } =
+        parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
     let file = path.file_name().map_or_else(|| shown.to_string(), |name| name.to_string_lossy().into_owned());
     let sources = sources.into_iter().map(|source| format!("{file} {source}")).collect();
     Ok(RuleFile { rules, sources, warnings: name_file(warnings) })
 }
 
-fn rules(text: &str) -> Result<RuleFile, Vec<String>> {
+fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
     let terms = erlang_term::parse_lines(text).map_err(|e| {
-        let foreign = foreign_file::explain(text.as_bytes(), Expected::Terms);
+        let foreign = foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms);
         vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
     })?;
     let (mut rules, mut sources) = (Vec::new(), Vec::new());
     let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
     for (line, term) in &terms {
-        match rule(term) {
+        match parse_rule(term) {
             Ok(rule) => {
-                let doubts = rule.topics.iter().filter_map(doubt).chain(loose_form(term));
-                let doubts = doubts.chain(literal_name(&rule.clients)).chain(never_applies(&rule, &rules));
+                let doubts = rule.topics.iter().filter_map(topic_warning).chain(loose_syntax_warning(term));
+                let doubts = doubts
+                    .chain(name_placeholder_warning(&rule.clients))
+                    .chain(unreachable_rule_warning(&rule, &rules));
                 warnings.extend(doubts.map(|doubt| format!("line {line}: {doubt}")));
                 rules.push(rule);
                 sources.push(format!("line {line}: {term}"));
@@ -56,7 +59,7 @@ fn rules(text: &str) -> Result<RuleFile, Vec<String>> {
     if wrong.is_empty() { Ok(RuleFile { rules: Rules(rules.into()), sources, warnings }) } else { Err(wrong) }
 }
 
-fn rule(term: &Term) -> Result<Rule, String> {
+fn parse_rule(term: &Term) -> Result<Rule, String> {
     let form =
         "a rule is {allow, WHO, publish, [\"topic\"]}, with allow or deny, and publish, subscribe or pubsub";
     let Term::Tuple(parts) = term else { return Err(format!("{term} is no rule: {form}")) };
@@ -68,10 +71,10 @@ fn rule(term: &Term) -> Result<Rule, String> {
         Some("deny") => Verdict::Deny,
         _ => return Err(format!("{verdict} is neither allow nor deny")),
     };
-    let clients = clients(who)?;
+    let clients = parse_client_matcher(who)?;
     let ((operations, conditions), topics) = match rest {
         [] => ((Operations::Both, Conditions::default()), vec![Topics::All]),
-        [operation, topics] => (conditional(operation)?, topic_list(topics)?),
+        [operation, topics] => (parse_conditional_operation(operation)?, topic_list(topics)?),
         [_] => return Err(format!("the topics are missing: {form}")),
         _ => return Err(format!("there is too much in it: {form}")),
     };
@@ -79,9 +82,9 @@ fn rule(term: &Term) -> Result<Rule, String> {
 }
 
 /// Reads an operation, which may have conditions as in EMQX 5: `{publish, [{qos, 1}, {retain, false}]}`.
-fn conditional(term: &Term) -> Result<(Operations, Conditions), String> {
+fn parse_conditional_operation(term: &Term) -> Result<(Operations, Conditions), String> {
     let mut conditions = Conditions::default();
-    let Term::Tuple(parts) = term else { return Ok((operations(term)?, conditions)) };
+    let Term::Tuple(parts) = term else { return Ok((parse_operations(term)?, conditions)) };
     let wrong = || format!("{term} must be like {{publish, [{{qos, [0, 1]}}, {{retain, false}}]}}");
     let [operation, Term::List(list)] = parts.as_slice() else { return Err(wrong()) };
     for condition in list {
@@ -104,7 +107,7 @@ fn conditional(term: &Term) -> Result<(Operations, Conditions), String> {
             _ => return Err(wrong()),
         }
     }
-    Ok((operations(operation)?, conditions))
+    Ok((parse_operations(operation)?, conditions))
 }
 
 fn add_qos(conditions: &mut Conditions, value: &Term) -> Option<()> {
@@ -113,17 +116,17 @@ fn add_qos(conditions: &mut Conditions, value: &Term) -> Option<()> {
     Some(())
 }
 
-fn operations(term: &Term) -> Result<Operations, String> {
+fn parse_operations(term: &Term) -> Result<Operations, String> {
     match atom(term) {
         Some("publish") => Ok(Operations::Publish),
         Some("subscribe") => Ok(Operations::Subscribe),
-        // The manual of 4.x writes `all` in places; EMQX 5 always does.
+        // The EMQ X 4.x manual sometimes writes `all` for `pubsub`; EMQX 5 always does.
         Some("pubsub" | "all") => Ok(Operations::Both),
         _ => Err(format!("{term} is none of publish, subscribe and pubsub")),
     }
 }
 
-fn clients(term: &Term) -> Result<ClientMatcher, String> {
+fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
     let known = "WHO is all, {user, \"name\"}, {client, \"id\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
     let parts = match term {
         Term::Atom(all) if all == "all" => return Ok(ClientMatcher::All),
@@ -137,17 +140,17 @@ fn clients(term: &Term) -> Result<ClientMatcher, String> {
     };
     Ok(match atom(kind) {
         Some("client" | "clientid" | "user" | "username") if atom(value) == Some("all") => ClientMatcher::All,
-        Some("client" | "clientid") => ClientMatcher::Client(name(value)?),
-        Some("user" | "username") => ClientMatcher::User(name(value)?),
-        Some("ipaddr") => network(value)?,
-        Some("ipaddrs") => ClientMatcher::Or(list(network)?),
-        Some("and") => ClientMatcher::And(list(clients)?),
-        Some("or") => ClientMatcher::Or(list(clients)?),
+        Some("client" | "clientid") => ClientMatcher::Client(parse_name(value)?),
+        Some("user" | "username") => ClientMatcher::User(parse_name(value)?),
+        Some("ipaddr") => parse_network(value)?,
+        Some("ipaddrs") => ClientMatcher::Or(list(parse_network)?),
+        Some("and") => ClientMatcher::And(list(parse_client_matcher)?),
+        Some("or") => ClientMatcher::Or(list(parse_client_matcher)?),
         _ => return Err(format!("{term} names nobody: {known}")),
     })
 }
 
-fn name(term: &Term) -> Result<String, String> {
+fn parse_name(term: &Term) -> Result<String, String> {
     match term {
         Term::Tuple(parts) if parts.first().and_then(atom) == Some("re") => {
             Err(format!("{term} is of EMQX 5: regular expressions are not supported, name each one"))
@@ -156,19 +159,19 @@ fn name(term: &Term) -> Result<String, String> {
     }
 }
 
-fn network(term: &Term) -> Result<ClientMatcher, String> {
-    let network = text(term).and_then(|text| ClientMatcher::network(&text));
+fn parse_network(term: &Term) -> Result<ClientMatcher, String> {
+    let network = text(term).and_then(|text| ClientMatcher::parse_network(&text));
     network.ok_or_else(|| format!("{term} is no IP address and no network such as \"10.0.0.0/8\""))
 }
 
 fn topic_list(term: &Term) -> Result<Vec<Topics>, String> {
     match term {
-        Term::List(list) => list.iter().map(topics).collect(),
-        single => Ok(vec![topics(single)?]),
+        Term::List(list) => list.iter().map(parse_topics).collect(),
+        single => Ok(vec![parse_topics(single)?]),
     }
 }
 
-fn topics(term: &Term) -> Result<Topics, String> {
+fn parse_topics(term: &Term) -> Result<Topics, String> {
     let wrong = || format!("{term} is no topic: it must be a text in double quotes or {{eq, \"text\"}}");
     match term {
         Term::Tuple(parts) => match parts.as_slice() {
@@ -180,8 +183,8 @@ fn topics(term: &Term) -> Result<Topics, String> {
 }
 
 /// Returns a warning if EMQ X 4.4 would refuse this form of the rule. Manuals use such forms, so they are accepted here.
-fn loose_form(rule: &Term) -> Option<String> {
-    fn names(term: &Term, found: &mut Vec<&'static str>) {
+fn loose_syntax_warning(rule: &Term) -> Option<String> {
+    fn collect_alias_notes(term: &Term, found: &mut Vec<&'static str>) {
         match term {
             Term::Tuple(parts) | Term::List(parts) => {
                 match parts.first().and_then(atom) {
@@ -189,14 +192,14 @@ fn loose_form(rule: &Term) -> Option<String> {
                     Some("username") => found.push("username read as user"),
                     _ => {}
                 }
-                parts.iter().for_each(|part| names(part, found));
+                parts.iter().for_each(|part| collect_alias_notes(part, found));
             }
             _ => {}
         }
     }
     let Term::Tuple(parts) = rule else { return None };
     let mut found = Vec::new();
-    names(parts.get(1)?, &mut found);
+    collect_alias_notes(parts.get(1)?, &mut found);
     if parts.get(2).and_then(atom) == Some("all") {
         found.push("all read as pubsub");
     }
@@ -208,8 +211,8 @@ fn loose_form(rule: &Term) -> Option<String> {
         .then(|| format!("{rule} is accepted, with {found}. EMQ X 4.4 refuses it as it stands"))
 }
 
-/// Returns a warning if the rule decides nothing, as it has no topic or follows a rule for everything with the other verdict.
-fn never_applies(rule: &Rule, earlier: &[Rule]) -> Option<String> {
+/// Returns a warning if the rule can never match: it has no topic, or follows a catch-all rule with the opposite verdict.
+fn unreachable_rule_warning(rule: &Rule, earlier: &[Rule]) -> Option<String> {
     if rule.topics.is_empty() {
         return Some("the list of topics is empty, so the rule never applies".to_owned());
     }
@@ -229,7 +232,7 @@ fn never_applies(rule: &Rule, earlier: &[Rule]) -> Option<String> {
 }
 
 /// Returns a warning if the topic contains a placeholder or a wildcard that does not work there.
-fn doubt(topics: &Topics) -> Option<String> {
+fn topic_warning(topics: &Topics) -> Option<String> {
     const PLACEHOLDERS: [&str; 4] = ["%c", "%u", "${clientid}", "${username}"];
     let has_placeholder = |text: &str| ["${", "%c", "%u"].iter().any(|start| text.contains(start));
     let filter = match topics {
@@ -265,12 +268,12 @@ fn doubt(topics: &Topics) -> Option<String> {
 }
 
 /// Returns a warning if the name of a user or a client looks like a placeholder.
-fn literal_name(clients: &ClientMatcher) -> Option<String> {
+fn name_placeholder_warning(clients: &ClientMatcher) -> Option<String> {
     match clients {
         ClientMatcher::Client(name) | ClientMatcher::User(name) => (name.contains("${")
             || ["%c", "%u"].contains(&name.as_str()))
         .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics")),
-        ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(literal_name),
+        ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(name_placeholder_warning),
         ClientMatcher::All | ClientMatcher::Network(..) => None,
     }
 }
@@ -292,14 +295,14 @@ mod tests {
     use super::*;
 
     fn read_rules(text: &str) -> Vec<Rule> {
-        rules(text).unwrap_or_else(|why| panic!("{text}: {why:?}")).rules.0.to_vec()
+        parse_rules(text).unwrap_or_else(|why| panic!("{text}: {why:?}")).rules.0.to_vec()
     }
 
     #[test]
     fn the_shipped_file_and_every_form_of_a_rule_can_be_read() {
         let shipped = include_str!("../../../release/etc/acl.conf");
         assert_eq!(read_rules(shipped).len(), 4);
-        assert_eq!(rules(shipped).unwrap().warnings, [""; 0]);
+        assert_eq!(parse_rules(shipped).unwrap().warnings, [""; 0]);
         let all = "{deny, {'and', [{client, \"a\"}, {ipaddrs, [\"10.0.0.0/8\", \"::1\"]}]}, publish, [{eq, \"#\"}, <<\"x\">>]}.";
         assert_eq!(read_rules(all).len(), 1);
     }
@@ -321,9 +324,9 @@ mod tests {
         ];
         for (one, other) in cases {
             assert_eq!(read_rules(one), read_rules(other), "{one}");
-            let told = rules(&format!("\n{one}")).unwrap().warnings.concat();
+            let told = parse_rules(&format!("\n{one}")).unwrap().warnings.concat();
             assert!(told.starts_with("line 2: ") && told.contains(" is accepted, with "), "{told}");
-            assert_eq!(rules(other).unwrap().warnings, [""; 0], "{other}");
+            assert_eq!(parse_rules(other).unwrap().warnings, [""; 0], "{other}");
         }
     }
 
@@ -364,19 +367,19 @@ mod tests {
         ];
         for (wrong, reason) in cases {
             let text = format!("%% rules\n\n{{allow, all, publish, [\"a\"]}}.\n  {wrong}\n{{allow, all}}.\n");
-            let told = rules(&text).unwrap_err();
+            let told = parse_rules(&text).unwrap_err();
             assert!(told.len() == 1 && told[0].starts_with(&format!("line 4: {reason}")), "{told:?}");
         }
-        let two = rules("{a, b}.\n{allow,\n all}.\n{c, d}.").unwrap_err();
+        let two = parse_rules("{a, b}.\n{allow,\n all}.\n{c, d}.").unwrap_err();
         assert_eq!(two, ["line 1: a is neither allow nor deny", "line 4: c is neither allow nor deny"]);
-        assert!(rules("{allow, all}.\n{").unwrap_err()[0].starts_with("line 2, column 2: "));
+        assert!(parse_rules("{allow, all}.\n{").unwrap_err()[0].starts_with("line 2, column 2: "));
     }
 
     #[test]
     fn placeholders_that_do_not_work_cause_a_warning() {
         let warned = |topic: &str| {
             let text = format!("\n{{allow, all, publish, [\"ok/%c/%u\", \"{topic}\"]}}.");
-            rules(&text).unwrap().warnings.concat()
+            parse_rules(&text).unwrap().warnings.concat()
         };
         for topic in ["a/%cida", "%cna/#"] {
             let told = warned(topic);
@@ -391,13 +394,13 @@ mod tests {
         assert!(warned("a/b#").contains("a wildcard must be a whole level"));
         assert!(warned("$share/g/a").contains("matches no shared subscription"));
         assert!(warned("eq  a").contains("begins with a space"));
-        let by_name = rules("{deny, {'or', [{user, \"${username}\"}]}}.").unwrap().warnings.concat();
+        let by_name = parse_rules("{deny, {'or', [{user, \"${username}\"}]}}.").unwrap().warnings.concat();
         assert!(by_name.contains("placeholders work only in topics"), "{by_name}");
     }
 
     #[test]
     fn a_rule_that_never_applies_causes_a_warning() {
-        let warned = |text: &str| rules(text).unwrap().warnings.concat();
+        let warned = |text: &str| parse_rules(text).unwrap().warnings.concat();
         let late = warned("{allow, all}.\n{deny, all, publish, [\"a\"]}.");
         assert!(late.starts_with("line 2: the rule never applies, as {allow, all} comes first"), "{late}");
         let behind = |rule: &str| warned(&format!("{{allow, all, publish, [\"#\"]}}.\n{rule}"));

@@ -4,32 +4,32 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use broker::access::{Grant, Verdict};
-use config::{Anonymous, Zone};
+use config::{AnonymousPolicy, Zone};
 use platform::Clock;
 
 use crate::access_control::AccessControl;
-use crate::explain::{self, Source, Step, Trail};
-use crate::method::{Answer, Callback, Check, Denial, LoginRequest, Method, Work};
-use crate::methods::built_in::compare;
+use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
+use crate::method::{Answer, Callback, CheckOutcome, CheckWork, Denial, LoginRequest, Method};
+use crate::methods::built_in::password_check_work;
 use crate::sources::Sources;
-use crate::worker_pool::Job;
+use crate::worker_pool::LoginCheckJob;
 
 /// Result of [`Sources::decide`].
 pub enum Decision {
     Allow(Option<Arc<Grant>>),
     Deny(Denial),
-    /// The answer takes time: pass the check to [`AccessControl::start_check`].
+    /// The check takes time: pass it to [`AccessControl::start_check`].
     Later(SlowCheck),
 }
 
 /// A check that has to run outside the shard threads.
 pub struct SlowCheck {
-    /// The generation of the sources that `index` refers to.
+    /// The generation (version) of the auth sources that `index` refers to.
     generation: u32,
-    /// The index of its method in the zone's order.
+    /// The position of the check's authentication method in the zone's order of methods.
     index: usize,
-    work: Work,
-    /// Name of the user's own system that is asked.
+    work: CheckWork,
+    /// Name of the external back end that is queried; `None` for a local password comparison.
     asked: Option<&'static str>,
     /// The result if no further method knows the client.
     fallback: Answer,
@@ -39,7 +39,7 @@ pub struct SlowCheck {
 #[derive(Clone, Debug)]
 pub struct SlowAnswer {
     generation: u32,
-    /// The answer is that of a back end, not of a comparison with built-in hashes.
+    /// Whether the answer comes from an external back end, instead of a comparison with built-in password hashes.
     is_asked: bool,
     index: usize,
     answer: Answer,
@@ -47,18 +47,18 @@ pub struct SlowAnswer {
 }
 
 impl SlowCheck {
-    /// Returns whether one of the user's own systems is asked, which has its own time limits.
-    pub fn is_asked(&self) -> bool {
+    /// Returns whether the check queries an external back end, which has its own time limits.
+    pub fn queries_back_end(&self) -> bool {
         self.asked.is_some()
     }
 }
 
 impl AccessControl {
-    /// Explains whether a client may connect. The password is taken to be right, and not compared.
-    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<Step> {
+    /// Explains whether a client may connect. The password is assumed to be correct and is not compared.
+    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<DecisionStep> {
         let mut steps = Vec::new();
         let request = LoginRequest { password: Some(b""), ..*request };
-        self.sources.load().decide_step_by_step(&request, zone, None, &mut Trail(Some(&mut steps)));
+        self.sources.load().decide_step_by_step(&request, zone, None, &mut DecisionTrace(Some(&mut steps)));
         steps
     }
 
@@ -79,14 +79,14 @@ impl AccessControl {
             work(callback);
             return true;
         }
-        self.workers.start(Job { address, is_wanted, run: Box::new(move || work(callback)) })
+        self.workers.submit(LoginCheckJob { address, is_wanted, run: Box::new(move || work(callback)) })
     }
 }
 
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
-        match self.decide_step_by_step(request, zone, earlier, &mut Trail::default()) {
+        match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
             Decision::Allow(grant)
                 if self.hook.is_some() && request.common_name.or(request.subject).is_some() =>
             {
@@ -104,7 +104,7 @@ impl Sources {
         self.lists.read().ban_of(client.client_id, client.username, client.peer.ip(), now_secs).is_some()
     }
 
-    /// Lets a client in, and notes a fact that only a hook wants.
+    /// Allows a client. If an access hook is set, `note` adds a fact to the grant that only the hook needs.
     fn allow_with(&self, mut grant: Option<Arc<Grant>>, note: impl FnOnce(&mut Grant)) -> Decision {
         if self.hook.is_some() {
             note(Arc::make_mut(grant.get_or_insert_default()));
@@ -112,7 +112,7 @@ impl Sources {
         Decision::Allow(grant)
     }
 
-    /// Lets in a client that a method has accepted. The password of MQTT-SN is that of its gateway.
+    /// Allows a client that an authentication method has accepted. An MQTT-SN password is the gateway's, not the client's.
     fn allow_verified(&self, mut grant: Option<Arc<Grant>>, request: &LoginRequest<'_>) -> Decision {
         if request.gateway.is_some_and(|kind| kind != config::gateways::Kind::Sn)
             && request.password.is_some_and(|password| !password.is_empty())
@@ -127,36 +127,38 @@ impl Sources {
         request: &LoginRequest<'_>,
         zone: &Zone,
         earlier: Option<SlowAnswer>,
-        trail: &mut Trail<'_>,
+        trail: &mut DecisionTrace<'_>,
     ) -> Decision {
         let LoginRequest { client_id, username, password, peer, .. } = *request;
         let now_secs = Clock::epoch().0 / 1_000;
         if zone.enable_ban
             && let Some((kind, ban)) = self.lists.read().ban_of(client_id, username, peer.ip(), now_secs)
         {
-            trail.note(Source::Ban, Some(Verdict::Deny), || explain::ban(kind, ban));
+            trail.record_step(DecisionSource::Ban, Some(Verdict::Deny), || explain::describe_ban(kind, ban));
             return Decision::Deny(Denial::Banned);
         }
-        trail.note(Source::Ban, None, || {
+        trail.record_step(DecisionSource::Ban, None, || {
             (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
         });
         if request.is_known {
-            trail.note(Source::User, Some(Verdict::Allow), || "It has proved who it is.".into());
+            trail.record_step(DecisionSource::User, Some(Verdict::Allow), || {
+                "It has proved who it is.".into()
+            });
             return self.allow_with(None, |grant| grant.is_verified = true);
         }
-        let allow_unknown = zone.allow_anonymous == Anonymous::Allow;
+        let allow_unknown = zone.allow_anonymous == AnonymousPolicy::Allow;
         if zone.bypass_auth_plugins {
             let text = || "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.".into();
             let verdict = if allow_unknown { Verdict::Allow } else { Verdict::Deny };
-            trail.note(Source::Zone, Some(verdict), text);
+            trail.record_step(DecisionSource::Zone, Some(verdict), text);
             return if allow_unknown { Decision::Allow(None) } else { Decision::Deny(Denial::NotAuthorized) };
         }
-        if username.is_none() && zone.allow_anonymous == Anonymous::QuickDeny {
+        if username.is_none() && zone.allow_anonymous == AnonymousPolicy::QuickDeny {
             let text = || "allow_anonymous = false_quick_deny refuses clients without a user name.".into();
-            trail.note(Source::Zone, Some(Verdict::Deny), text);
+            trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
             return Decision::Deny(Denial::NotAuthorized);
         }
-        // An answer by a secret or server that was replaced meanwhile must not let a client in.
+        // Discard an answer from older auth sources: a secret or server that was replaced must not admit a client.
         let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
         let is_compared =
             matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
@@ -166,11 +168,13 @@ impl Sources {
                     Some(name) => format!("{name} is asked, and lets it in if its password is right."),
                     None => "It has a password here, and gets in if it sends the right one.".into(),
                 };
-                trail.note(Source::User, Some(Verdict::Allow), text);
+                trail.record_step(DecisionSource::User, Some(Verdict::Allow), text);
                 Decision::Later(check)
             }
             Ok(Answer::Allow(grant)) => {
-                trail.note(Source::User, Some(Verdict::Allow), || "A login method lets it in.".into());
+                trail.record_step(DecisionSource::User, Some(Verdict::Allow), || {
+                    "A login method lets it in.".into()
+                });
                 self.allow_verified(grant, request)
             }
             Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
@@ -178,23 +182,25 @@ impl Sources {
             Ok(Answer::Failed(why)) => {
                 let text =
                     || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
-                trail.note(Source::User, Some(Verdict::Deny), text);
+                trail.record_step(DecisionSource::User, Some(Verdict::Deny), text);
                 Decision::Deny(Denial::ServerUnavailable)
             }
             Ok(Answer::Unknown) if allow_unknown => {
-                trail.note(Source::User, None, explain::no_user);
+                trail.record_step(DecisionSource::User, None, explain::describe_unknown_user);
                 let text = || "allow_anonymous lets in clients that have no password here.".into();
-                trail.note(Source::Zone, Some(Verdict::Allow), text);
+                trail.record_step(DecisionSource::Zone, Some(Verdict::Allow), text);
                 Decision::Allow(None)
             }
-            // From here on, neither the reason nor the time of the answer may tell whether such a user exists.
+            // In the following cases, neither the reason code nor the response time may reveal whether the user exists.
             Ok(Answer::Deny(Denial::BadUserNameOrPassword) | Answer::Unknown)
                 if password.is_none() && !allow_unknown =>
             {
                 Decision::Deny(Denial::NotAuthorized)
             }
             Ok(Answer::Deny(reason)) => {
-                trail.note(Source::User, Some(Verdict::Deny), || "A login method refuses it.".into());
+                trail.record_step(DecisionSource::User, Some(Verdict::Deny), || {
+                    "A login method refuses it.".into()
+                });
                 match reason {
                     Denial::BadUserNameOrPassword | Denial::NotAuthorized if self.asks_back_end(zone) => {
                         if is_compared {
@@ -207,10 +213,14 @@ impl Sources {
                 }
             }
             Ok(Answer::Unknown) => {
-                trail.note(Source::User, None, explain::no_user);
+                trail.record_step(DecisionSource::User, None, explain::describe_unknown_user);
                 let text = || "allow_anonymous is off: clients that have no password here stay out.".into();
-                trail.note(Source::Zone, Some(Verdict::Deny), text);
-                if self.asks_back_end(zone) { self.refuse(request, zone) } else { self.stand_in(request) }
+                trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
+                if self.asks_back_end(zone) {
+                    self.refuse(request, zone)
+                } else {
+                    self.compare_with_dummy_hash(request)
+                }
             }
         }
     }
@@ -219,31 +229,33 @@ impl Sources {
         self.methods_for(zone).any(|method| method.is_back_end())
     }
 
-    /// Refuses an unknown name or a wrong password in a zone with back ends, by the code that most of them have in 4.4. Where there
-    /// are built-in users too, it takes as long as a wrong password of theirs.
+    /// Refuses an unknown name or a wrong password in a zone with back ends, with the reason code that most back ends use in
+    /// EMQ X 4.4. If there are built-in users too, the refusal takes as long as a wrong built-in password.
     fn refuse(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
         let has_users =
             self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
-        if has_users && request.password.is_some() && zone.allow_anonymous != Anonymous::Allow {
-            return self.stand_in(request);
+        if has_users && request.password.is_some() && zone.allow_anonymous != AnonymousPolicy::Allow {
+            return self.compare_with_dummy_hash(request);
         }
         Decision::Deny(Denial::NotAuthorized)
     }
 
-    /// Compares the password with a hash that nothing matches.
-    fn stand_in(&self, request: &LoginRequest<'_>) -> Decision {
-        let (generation, index, work) = (self.generation, self.methods.len(), compare(Vec::new(), request));
+    /// Compares the password with a dummy hash that never matches, so that the refusal takes as long as a real check.
+    fn compare_with_dummy_hash(&self, request: &LoginRequest<'_>) -> Decision {
+        let (generation, index, work) =
+            (self.generation, self.methods.len(), password_check_work(Vec::new(), request));
         Decision::Later(SlowCheck { generation, index, work, asked: None, fallback: Answer::Unknown })
     }
 
-    /// Asks the methods in order until one knows the client. A method that takes time ends the walk with `Err`; the walk
-    /// continues behind it when its answer is there. If none knows the client, a method that has failed decides.
+    /// Tries the authentication methods in order until one knows the client. A slow method interrupts the search with `Err`;
+    /// the search resumes with the next method once its answer is in `earlier`. If no method knows the client, a failed
+    /// method decides.
     fn ask_methods(
         &self,
         request: &LoginRequest<'_>,
         zone: &Zone,
         earlier: Option<SlowAnswer>,
-        trail: &Trail<'_>,
+        trail: &DecisionTrace<'_>,
     ) -> Result<Answer, SlowCheck> {
         let (next, mut fallback) = match earlier {
             None => (0, Answer::Unknown),
@@ -256,17 +268,17 @@ impl Sources {
         };
         for (index, method) in self.methods_for(zone).enumerate().skip(next) {
             let mut check = method.check(request, zone);
-            if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_real()) {
-                check = usage.watch(check);
+            if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_for_real_client()) {
+                check = usage.instrument_check(check);
             }
             let (work, asked) = match check {
-                Check::Done(answer @ (Answer::Allow(_) | Answer::Deny(_))) => return Ok(answer),
-                Check::Done(answer) => {
+                CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_))) => return Ok(answer),
+                CheckOutcome::Done(answer) => {
                     fallback = self.next_fallback(fallback, answer);
                     continue;
                 }
-                Check::Slow(work) => (work, None),
-                Check::Asked(work) => (work, Some(method.name())),
+                CheckOutcome::Slow(work) => (work, None),
+                CheckOutcome::Asked(work) => (work, Some(method.name())),
             };
             return Err(SlowCheck { generation: self.generation, index, work, asked, fallback });
         }
@@ -298,7 +310,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    type FixedAnswer = fn() -> Check;
+    type FixedAnswer = fn() -> CheckOutcome;
 
     /// A method with a fixed answer.
     struct Fixed(FixedAnswer);
@@ -308,7 +320,7 @@ pub(crate) mod tests {
             "fixed"
         }
 
-        fn check(&self, _: &LoginRequest<'_>, _: &Zone) -> Check {
+        fn check(&self, _: &LoginRequest<'_>, _: &Zone) -> CheckOutcome {
             (self.0)()
         }
     }
@@ -339,7 +351,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn zone(allow_anonymous: Anonymous) -> Zone {
+    fn zone(allow_anonymous: AnonymousPolicy) -> Zone {
         Zone { allow_anonymous, ..Zone::default() }
     }
 
@@ -362,28 +374,28 @@ pub(crate) mod tests {
         }
     }
 
-    fn unknown() -> Check {
-        Check::Done(Answer::Unknown)
+    fn unknown() -> CheckOutcome {
+        CheckOutcome::Done(Answer::Unknown)
     }
 
-    fn unknown_later() -> Check {
-        Check::Slow(Box::new(|callback| callback(Answer::Unknown)))
+    fn unknown_later() -> CheckOutcome {
+        CheckOutcome::Slow(Box::new(|callback| callback(Answer::Unknown)))
     }
 
-    fn allow() -> Check {
-        Check::Done(Answer::Allow(None))
+    fn allow() -> CheckOutcome {
+        CheckOutcome::Done(Answer::Allow(None))
     }
 
-    fn allow_later() -> Check {
-        Check::Slow(Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))))
+    fn allow_later() -> CheckOutcome {
+        CheckOutcome::Slow(Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))))
     }
 
-    fn failed() -> Check {
-        Check::Asked(Box::new(|callback| callback(Answer::Failed("down".into()))))
+    fn failed() -> CheckOutcome {
+        CheckOutcome::Asked(Box::new(|callback| callback(Answer::Failed("down".into()))))
     }
 
-    fn deny() -> Check {
-        Check::Done(Answer::Deny(Denial::BadUserNameOrPassword))
+    fn deny() -> CheckOutcome {
+        CheckOutcome::Done(Answer::Deny(Denial::BadUserNameOrPassword))
     }
 
     #[test]
@@ -398,7 +410,7 @@ pub(crate) mod tests {
         for (number, (methods, decision, slow)) in rows.into_iter().enumerate() {
             let request = request(Some(b"x"));
             assert_eq!(
-                decide(&access(methods), &request, &zone(Anonymous::Deny)),
+                decide(&access(methods), &request, &zone(AnonymousPolicy::Deny)),
                 (decision, slow),
                 "row {number}"
             );
@@ -407,8 +419,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_provisional_answer_counts_unless_a_later_method_decides_or_fails() {
-        let yes: FixedAnswer = || Check::Done(Answer::Provisional(true));
-        let no: FixedAnswer = || Check::Done(Answer::Provisional(false));
+        let yes: FixedAnswer = || CheckOutcome::Done(Answer::Provisional(true));
+        let no: FixedAnswer = || CheckOutcome::Done(Answer::Provisional(false));
         let rows: [([FixedAnswer; 2], bool); 6] = [
             ([yes, unknown_later], true),
             ([no, unknown_later], false),
@@ -418,7 +430,7 @@ pub(crate) mod tests {
             ([failed, yes], false),
         ];
         for (number, (methods, enters)) in rows.into_iter().enumerate() {
-            for zone in [Anonymous::Allow, Anonymous::Deny].map(zone) {
+            for zone in [AnonymousPolicy::Allow, AnonymousPolicy::Deny].map(zone) {
                 assert_eq!(
                     decide(&access(&methods), &request(Some(b"x")), &zone).0.is_ok(),
                     enters,
@@ -438,7 +450,7 @@ pub(crate) mod tests {
             fallback: Answer::Unknown,
         };
         let replaced = Sources { generation: 1, ..access(&[deny]) };
-        let decision = replaced.decide(&request(Some(b"x")), &zone(Anonymous::Deny), Some(earlier));
+        let decision = replaced.decide(&request(Some(b"x")), &zone(AnonymousPolicy::Deny), Some(earlier));
         assert!(matches!(decision, Decision::Deny(_)));
     }
 
@@ -446,11 +458,11 @@ pub(crate) mod tests {
     fn unknown_clients_connect_only_where_anonymous_clients_may() {
         let none_knows = access(&[unknown, unknown_later]);
         for password in [None, Some(b"x".as_slice())] {
-            assert_eq!(decide(&none_knows, &request(password), &zone(Anonymous::Allow)), (Ok(()), 1));
+            assert_eq!(decide(&none_knows, &request(password), &zone(AnonymousPolicy::Allow)), (Ok(()), 1));
         }
         let refused = (Err(Denial::BadUserNameOrPassword), 2);
         assert_eq!(
-            decide(&none_knows, &request(Some(b"x")), &zone(Anonymous::Deny)),
+            decide(&none_knows, &request(Some(b"x")), &zone(AnonymousPolicy::Deny)),
             refused,
             "a stand-in is compared"
         );
@@ -459,14 +471,14 @@ pub(crate) mod tests {
     #[test]
     fn a_method_that_fails_refuses_clients_that_no_other_knows() {
         let unavailable = (Err(Denial::ServerUnavailable), 1);
-        for anonymous in [Anonymous::Allow, Anonymous::Deny] {
+        for anonymous in [AnonymousPolicy::Allow, AnonymousPolicy::Deny] {
             let request = request(Some(b"x"));
             assert_eq!(decide(&access(&[failed, unknown]), &request, &zone(anonymous)), unavailable);
             assert_eq!(decide(&access(&[failed, allow]), &request, &zone(anonymous)), (Ok(()), 1));
             let mut ignoring = access(&[failed, unknown_later]);
             ignoring.refuses_on_error = false;
             let admitted = decide(&ignoring, &request, &zone(anonymous)).0.is_ok();
-            assert_eq!(admitted, anonymous == Anonymous::Allow);
+            assert_eq!(admitted, anonymous == AnonymousPolicy::Allow);
         }
     }
 
@@ -474,7 +486,7 @@ pub(crate) mod tests {
     fn without_a_password_the_reason_does_not_tell_whether_the_user_exists() {
         let refused = (Err(Denial::NotAuthorized), 0);
         for method in [unknown, deny] {
-            assert_eq!(decide(&access(&[method]), &request(None), &zone(Anonymous::Deny)), refused);
+            assert_eq!(decide(&access(&[method]), &request(None), &zone(AnonymousPolicy::Deny)), refused);
         }
     }
 }

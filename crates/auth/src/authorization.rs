@@ -1,21 +1,21 @@
-//! ACL decisions that need a back end, and their explanation. `sources.rs` has the decisions that a shard takes itself.
+//! ACL decisions that need a back end, and their explanation. `sources.rs` has the decisions that a shard makes itself.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::access::{Answer as AclAnswer, Grant, Operation, Subject, Verdict};
+use broker::access::{AclAnswer, AclSubject, Grant, Operation, Verdict};
 use config::{HOOK_SOURCE, Zone};
-use platform::background::in_steps;
+use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
 use crate::back_end::ClientProfile;
-use crate::explain::{self, Source, Step, Trail};
-use crate::hook::{AccessHook, HookRequest, Permission, Ruling};
+use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
+use crate::hook::{AccessHook, HookAnswer, HookRequest, Permission};
 use crate::method::Method;
-use crate::sources::{AclSource, granted};
+use crate::sources::{AclSource, login_grant_verdict};
 use crate::usage::Outcome;
 
-/// Operations of a client that back ends are to be asked about.
+/// The publish and subscribe operations of one client that back ends must authorize.
 pub struct AclRequest {
     pub client: Arc<ClientProfile>,
     pub zone: Arc<Zone>,
@@ -23,9 +23,9 @@ pub struct AclRequest {
 }
 
 impl AclRequest {
-    /// Returns the client as rules see it.
-    fn subject<'a>(&'a self, grant: Option<&'a Grant>) -> Subject<'a> {
-        Subject {
+    /// Returns the client in the form that ACL rules match against.
+    fn subject<'a>(&'a self, grant: Option<&'a Grant>) -> AclSubject<'a> {
+        AclSubject {
             client_id: &self.client.client_id,
             username: self.client.username.as_deref(),
             peer: self.client.peer,
@@ -45,12 +45,12 @@ impl AccessControl {
     ) {
         let Some(thread) = self.thread.get() else { return done(Vec::new()) };
         let access = self.clone();
-        thread.runtime.spawn(in_steps(async move {
+        thread.runtime.spawn(with_cpu_yields(async move {
             let mut answers = Vec::with_capacity(request.wanted.len());
             for (operation, topic) in &request.wanted {
-                let (who, trail) = (request.subject(None), &mut Trail::default());
+                let (who, trail) = (request.subject(None), &mut DecisionTrace::default());
                 let (verdict, has_failed) =
-                    access.authorize_fully(&request.client, &who, *operation, topic, trail).await;
+                    access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await;
                 let (operation, topic) = (*operation, topic.clone());
                 answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed });
             }
@@ -60,26 +60,26 @@ impl AccessControl {
 
     /// Asks all ACL sources in their order, back ends too. Returns the verdict, and whether it comes from the failure of a
     /// back end.
-    async fn authorize_fully(
+    async fn authorize_with_all_sources(
         &self,
         client: &ClientProfile,
-        who: &Subject<'_>,
+        who: &AclSubject<'_>,
         operation: Operation,
         topic: &str,
-        trail: &mut Trail<'_>,
+        trail: &mut DecisionTrace<'_>,
     ) -> (Verdict, bool) {
-        if let Some(verdict) = granted(who, operation, topic) {
-            trail.note(Source::Login, Some(verdict), || explain::grant(who));
+        if let Some(verdict) = login_grant_verdict(who, operation, topic) {
+            trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
             return (verdict, false);
         }
         let sources = self.sources();
         let mut fallback = who.no_match;
-        let is_real = trail.is_real();
+        let is_real = trail.is_for_real_client();
         for source in sources.sources_for(who) {
             let began = Instant::now();
             let count = |name: &str, outcome: Outcome<'_>| {
                 if let Some(usage) = sources.acl_usage.get(name).filter(|_| is_real) {
-                    usage.count_since(began, outcome);
+                    usage.count_with_latency(began, outcome);
                 }
             };
             if let (AclSource::Hook, Some(hook)) = (source, &sources.hook) {
@@ -90,11 +90,11 @@ impl AccessControl {
                     is_allowed: fallback == Verdict::Allow,
                 };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
-                count(HOOK_SOURCE, outcome_of(&ruling));
+                count(HOOK_SOURCE, ruling_outcome(&ruling));
                 match ruling {
-                    Ruling::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
-                    Ruling::Final(is_allowed) => return (verdict_of(is_allowed), false),
-                    Ruling::Failed(_) => return (Verdict::Deny, true),
+                    HookAnswer::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
+                    HookAnswer::Final(is_allowed) => return (verdict_of(is_allowed), false),
+                    HookAnswer::Failed(_) => return (Verdict::Deny, true),
                 }
             }
             let AclSource::BackEnd(number) = source else {
@@ -106,11 +106,11 @@ impl AccessControl {
             let back_end = &sources.back_ends[number];
             let name = back_end.name();
             let answer = back_end.authorize(client, operation, topic).await;
-            count(name, answer.as_ref().copied().map_err(|fault| fault.why()));
+            count(name, answer.as_ref().copied().map_err(|fault| fault.reason()));
             match answer {
                 Ok(verdict) => {
-                    trail.note(Source::BackEnd(name), verdict, || match verdict {
-                        Some(verdict) => decided_by(name, verdict),
+                    trail.record_step(DecisionSource::BackEnd(name), verdict, || match verdict {
+                        Some(verdict) => describe_verdict(name, verdict),
                         None => match back_end.unanswered() {
                             Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
                             None => format!("{name} has no rule for it."),
@@ -122,8 +122,8 @@ impl AccessControl {
                 }
                 Err(fault) => {
                     let verdict = sources.refuses_on_error.then_some(Verdict::Deny);
-                    trail.note(Source::BackEnd(name), verdict, || {
-                        format!("{name} has failed: {}.", fault.why())
+                    trail.record_step(DecisionSource::BackEnd(name), verdict, || {
+                        format!("{name} has failed: {}.", fault.reason())
                     });
                     if let Some(verdict) = verdict {
                         return (verdict, true);
@@ -132,22 +132,28 @@ impl AccessControl {
             }
         }
         if fallback == who.no_match {
-            trail.note(Source::NoMatch, Some(fallback), || explain::NO_RULE.into());
+            trail.record_step(DecisionSource::NoMatch, Some(fallback), || explain::NO_RULE.into());
         } else {
-            trail.note(Source::BackEnd(HOOK_SOURCE), Some(fallback), || decided_by(HOOK_SOURCE, fallback));
+            trail.record_step(DecisionSource::BackEnd(HOOK_SOURCE), Some(fallback), || {
+                describe_verdict(HOOK_SOURCE, fallback)
+            });
         }
         (fallback, false)
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
-    pub async fn explain_acl(self: &Arc<Self>, request: AclRequest, grant: Option<Arc<Grant>>) -> Vec<Step> {
+    pub async fn explain_acl(
+        self: &Arc<Self>,
+        request: AclRequest,
+        grant: Option<Arc<Grant>>,
+    ) -> Vec<DecisionStep> {
         let access = self.clone();
         let task = async move {
             let mut steps = Vec::new();
             for (operation, topic) in &request.wanted {
-                let trail = &mut Trail(Some(&mut steps));
+                let trail = &mut DecisionTrace(Some(&mut steps));
                 let who = request.subject(grant.as_deref());
-                access.authorize_fully(&request.client, &who, *operation, topic, trail).await;
+                access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await;
             }
             steps
         };
@@ -159,9 +165,9 @@ impl AccessControl {
     }
 
     /// Returns the rule that decides about an operation, in words. Back ends are not asked again.
-    pub fn deciding_rule(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> String {
-        if granted(who, operation, topic).is_some() {
-            return explain::grant(who);
+    pub fn deciding_rule(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> String {
+        if login_grant_verdict(who, operation, topic).is_some() {
+            return explain::describe_grant(who);
         }
         let sources = self.sources.load();
         for source in sources.sources_for(who) {
@@ -172,7 +178,10 @@ impl AccessControl {
                 return format!("{HOOK_SOURCE} was asked.");
             }
             let mut steps = Vec::new();
-            if sources.local_verdict(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
+            if sources
+                .local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps)))
+                .is_some()
+            {
                 return steps.pop().map(|step| step.text).unwrap_or_default();
             }
         }
@@ -180,29 +189,33 @@ impl AccessControl {
     }
 }
 
-async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut Trail<'_>) -> Ruling {
+async fn ask_hook(
+    hook: Arc<dyn AccessHook>,
+    request: HookRequest,
+    trail: &mut DecisionTrace<'_>,
+) -> HookAnswer {
     let (reply, ruling) = tokio::sync::oneshot::channel();
     hook.ask(request, Box::new(|ruling| drop(reply.send(ruling))));
-    let ruling = ruling.await.unwrap_or_else(|_| Ruling::Failed("the node stops".into()));
-    let source = Source::BackEnd(HOOK_SOURCE);
+    let ruling = ruling.await.unwrap_or_else(|_| HookAnswer::Failed("the node stops".into()));
+    let source = DecisionSource::BackEnd(HOOK_SOURCE);
     match &ruling {
-        Ruling::Provisional(_) => trail.note(source, None, || format!("{HOOK_SOURCE} was asked.")),
-        Ruling::Final(is_allowed) => {
+        HookAnswer::Provisional(_) => trail.record_step(source, None, || format!("{HOOK_SOURCE} was asked.")),
+        HookAnswer::Final(is_allowed) => {
             let verdict = verdict_of(*is_allowed);
-            trail.note(source, Some(verdict), || decided_by(HOOK_SOURCE, verdict));
+            trail.record_step(source, Some(verdict), || describe_verdict(HOOK_SOURCE, verdict));
         }
-        Ruling::Failed(why) => {
-            trail.note(source, Some(Verdict::Deny), || format!("{HOOK_SOURCE} has failed: {why}."))
+        HookAnswer::Failed(why) => {
+            trail.record_step(source, Some(Verdict::Deny), || format!("{HOOK_SOURCE} has failed: {why}."))
         }
     }
     ruling
 }
 
-fn outcome_of(ruling: &Ruling) -> Outcome<'_> {
+fn ruling_outcome(ruling: &HookAnswer) -> Outcome<'_> {
     match ruling {
-        Ruling::Provisional(_) => Ok(None),
-        Ruling::Final(is_allowed) => Ok(Some(verdict_of(*is_allowed))),
-        Ruling::Failed(why) => Err(why),
+        HookAnswer::Provisional(_) => Ok(None),
+        HookAnswer::Final(is_allowed) => Ok(Some(verdict_of(*is_allowed))),
+        HookAnswer::Failed(why) => Err(why),
     }
 }
 
@@ -210,7 +223,7 @@ fn verdict_of(is_allowed: bool) -> Verdict {
     if is_allowed { Verdict::Allow } else { Verdict::Deny }
 }
 
-fn decided_by(name: &str, verdict: Verdict) -> String {
+fn describe_verdict(name: &str, verdict: Verdict) -> String {
     match verdict {
         Verdict::Allow => format!("{name} allows it."),
         Verdict::Deny => format!("{name} denies it."),
@@ -232,10 +245,10 @@ mod tests {
     use super::*;
     use crate::Authorizer;
     use crate::authentication::tests::request;
-    use crate::back_end::limiter::Limiter;
+    use crate::back_end::limiter::BackEndLimiter;
     use crate::back_end::thread::BackEndThread;
-    use crate::back_end::{Answering, BackEnd, LoginAnswer};
-    use crate::method::{Check, LoginRequest};
+    use crate::back_end::{BackEnd, BackEndFuture, LoginAnswer};
+    use crate::method::{CheckOutcome, LoginRequest};
 
     /// ACL entries by topic; a topic that is missing is a fault.
     struct Table {
@@ -252,7 +265,7 @@ mod tests {
             Duration::ZERO
         }
 
-        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> Answering<'a, LoginAnswer> {
+        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
             Box::pin(async {
                 self.asked.fetch_add(1, Ordering::Relaxed);
                 tokio::task::yield_now().await;
@@ -269,7 +282,7 @@ mod tests {
             _: &'a ClientProfile,
             _: Operation,
             topic: &'a str,
-        ) -> Answering<'a, Option<Verdict>> {
+        ) -> BackEndFuture<'a, Option<Verdict>> {
             Box::pin(async move {
                 self.asked.fetch_add(1, Ordering::Relaxed);
                 self.verdicts.get(topic).copied().ok_or_else(|| Fault::NoAnswer("no such row".into()))
@@ -288,13 +301,13 @@ mod tests {
 
     fn access(table: Arc<Table>, refuses_on_error: bool) -> Arc<AccessControl> {
         let access = AccessControl::new(crate::Sources::default(), config::Secret::default());
-        access.install(crate::Sources {
+        access.install_sources(crate::Sources {
             acl_sources: vec![
                 ("mnesia", AclSource::BuiltIn),
                 ("table", AclSource::BackEnd(0)),
                 ("file", AclSource::File),
             ],
-            back_ends: vec![access.thread().expect("a thread").open(table, None)],
+            back_ends: vec![access.back_end_thread().expect("a thread").open(table, None)],
             has_remote_acl: true,
             refuses_on_error,
             ..crate::Sources::default()
@@ -306,7 +319,7 @@ mod tests {
     fn a_back_end_decides_about_acl_entries_and_its_failure_denies_them_for_once() {
         for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, true))] {
             let access = access(table(), refuses);
-            let who = Subject {
+            let who = AclSubject {
                 client_id: "c",
                 username: None,
                 peer: client().peer,
@@ -330,7 +343,7 @@ mod tests {
                 answers,
                 [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]
             );
-            assert_eq!(access.back_ends()[0].errors, 1);
+            assert_eq!(access.back_end_metrics()[0].errors, 1);
         }
     }
 
@@ -353,7 +366,7 @@ mod tests {
             (Grant { acl: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
         ] {
             let grant = Some(&grant);
-            let who = Subject {
+            let who = AclSubject {
                 client_id: "c",
                 username: None,
                 peer: client().peer,
@@ -362,7 +375,7 @@ mod tests {
                 grant,
             };
             assert!(!access.needs_back_end(&who, Operation::PUBLISH, topic));
-            assert_eq!(access.ask(&who, Operation::PUBLISH, topic), expected, "{topic}");
+            assert_eq!(access.check_permission(&who, Operation::PUBLISH, topic), expected, "{topic}");
         }
     }
 
@@ -374,7 +387,7 @@ mod tests {
         for numbers in [0..2_000, 2_000..2_001] {
             for number in numbers.clone() {
                 let (sender, client_id) = (sender.clone(), &format!("{number}"));
-                let Check::Asked(work) =
+                let CheckOutcome::Asked(work) =
                     open.check(&LoginRequest { client_id, ..request(None) }, &Zone::default())
                 else {
                     panic!("the back end is asked")
@@ -393,7 +406,7 @@ mod tests {
     fn equal_requests_are_asked_once_and_a_failing_back_end_gets_a_pause() {
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let table = table();
-        let limiter = Arc::new(Limiter::new(table.clone()));
+        let limiter = Arc::new(BackEndLimiter::new(table.clone()));
         runtime.block_on(async {
             let logins: Vec<_> = (0..20)
                 .map(|_| {

@@ -1,4 +1,4 @@
-//! Back ends: the user's own systems that know who may connect and what clients may do, such as a database.
+//! Back ends: external systems, such as a database, that authenticate clients and authorize their operations.
 
 mod batching;
 mod error_streak;
@@ -16,13 +16,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Grant, Operation, Subject, Verdict};
+use broker::access::{AclSubject, Grant, Operation, Verdict};
 use connectors::{Fault, TimeLimits};
 
 use crate::method::{Answer, Denial};
 
-/// A client as back ends see it. The names are as the client has sent them: they travel as parameters, never as a part of a
-/// query, path, filter or command.
+/// The client data that back ends receive. Names are exactly as the client sent them: they are passed as parameters, never
+/// spliced into a query, path, filter or command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClientProfile {
     pub client_id: String,
@@ -30,19 +30,19 @@ pub struct ClientProfile {
     pub peer: SocketAddr,
     /// Port of the listener.
     pub listener_port: u16,
-    /// `None` for a client of MQTT.
+    /// The gateway that the client connects through; `None` for a plain MQTT client.
     pub gateway: Option<config::gateways::Kind>,
-    /// From the client's certificate.
+    /// The common name of the client's certificate. `subject` is from the same certificate.
     pub common_name: Option<String>,
     pub subject: Option<String>,
-    /// With the client's names filled in.
+    /// The mountpoint, with the client id and user name filled into its placeholders.
     pub mountpoint: Option<String>,
     /// See [`Grant::is_verified`].
     pub is_verified: bool,
 }
 
 impl ClientProfile {
-    /// A client that nothing else is known about.
+    /// Creates a profile with only a client id, user name and address.
     pub fn new(client_id: String, username: Option<String>, peer: SocketAddr) -> ClientProfile {
         ClientProfile {
             client_id,
@@ -57,24 +57,31 @@ impl ClientProfile {
         }
     }
 
-    /// Returns the client as rules see it.
-    pub fn as_subject(&self) -> Subject<'_> {
+    /// Returns the client in the form that ACL rules match against.
+    pub fn as_subject(&self) -> AclSubject<'_> {
         let (client_id, username) = (self.client_id.as_str(), self.username.as_deref());
-        Subject { client_id, username, peer: self.peer, no_match: Verdict::Deny, sources: &[], grant: None }
+        AclSubject {
+            client_id,
+            username,
+            peer: self.peer,
+            no_match: Verdict::Deny,
+            sources: &[],
+            grant: None,
+        }
     }
 
-    /// The same client, whatever port it connects from: the answers of back ends are the same then.
-    pub(crate) fn at_any_port(self) -> ClientProfile {
+    /// Returns the profile with the source port set to 0, because the answers of back ends do not depend on that port.
+    pub(crate) fn without_source_port(self) -> ClientProfile {
         ClientProfile { peer: SocketAddr::new(self.peer.ip(), 0), ..self }
     }
 }
 
-/// Answer about a login.
+/// The answer of a back end to an authentication request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LoginAnswer {
     Allow(Grant),
     Deny(Denial),
-    /// The back end does not know this client. The next one is asked.
+    /// The back end does not know this client. The next authentication method is tried.
     Unknown,
 }
 
@@ -88,16 +95,16 @@ impl From<LoginAnswer> for Answer {
     }
 }
 
-/// An answer that takes time.
-pub type Answering<'a, T> = Pin<Box<dyn Future<Output = Result<T, Fault>> + Send + 'a>>;
+/// The future of a request to a back end.
+pub type BackEndFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Fault>> + Send + 'a>>;
 
-/// A system that knows clients. Its futures run on a thread of their own, many at a time, and are dropped when they take too long.
+/// An external authentication or ACL system. Its futures run concurrently on the back-end thread and are dropped on timeout.
 pub trait BackEnd: Send + Sync {
     /// The name in `auth_order`, such as `mysql`.
     fn name(&self) -> &'static str;
 
-    /// Returns the time that its settings allow for a request. The future is not dropped before, so that the back end's own
-    /// limits end first, and close silent connections.
+    /// Returns the time that the back end's settings allow for a request. The future is not dropped earlier, so that the
+    /// back end's own timeouts fire first and close unresponsive connections.
     fn time_limit(&self) -> Duration;
 
     /// Returns whether a client may connect.
@@ -105,15 +112,15 @@ pub trait BackEnd: Send + Sync {
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer>;
+    ) -> BackEndFuture<'a, LoginAnswer>;
 
-    /// Returns the answer of [`BackEnd::login`] if it needs no other system, and no more work than a connect. This runs on a shard
-    /// thread.
-    fn login_at_once(&self, _client: &ClientProfile, _password: Option<&[u8]>) -> Option<LoginAnswer> {
+    /// Returns the answer of [`BackEnd::login`] if it needs no external system and costs no more than handling a CONNECT.
+    /// This runs on a shard thread.
+    fn try_login_inline(&self, _client: &ClientProfile, _password: Option<&[u8]>) -> Option<LoginAnswer> {
         None
     }
 
-    /// Returns whether the back end is asked about the ACL.
+    /// Returns whether the back end is queried for ACL decisions.
     fn has_acl(&self) -> bool {
         false
     }
@@ -129,12 +136,12 @@ pub trait BackEnd: Send + Sync {
         _client: &'a ClientProfile,
         _operation: Operation,
         _topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async { Ok(None) })
     }
 }
 
-/// Returns the time for a new connection and two queries: a login also asks for superusers, and a lost query is repeated.
-pub(crate) fn request_limit(limits: TimeLimits) -> Duration {
+/// Returns the time limit for one connect and two queries: a login also queries for superusers, and a lost query is retried.
+pub(crate) fn request_time_limit(limits: TimeLimits) -> Duration {
     limits.answer.saturating_mul(2).saturating_add(limits.connect)
 }

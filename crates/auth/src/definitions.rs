@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The records of one kind, by id. A change makes a new map while a reader holds the old one.
+/// The records of one kind, by id. Copy on write: a change creates a new map if a reader still holds the old one.
 pub type Definitions = Arc<BTreeMap<Arc<str>, Arc<[u8]>>>;
 
-/// The kind of such a record.
+/// The kind of a replicated definition record: a resource, a rule or a settings change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefinitionKind {
     Resource,
@@ -17,7 +17,7 @@ pub enum DefinitionKind {
 }
 
 impl DefinitionKind {
-    /// Returns the word for it in record keys and messages.
+    /// Returns the name of this kind in record keys and messages.
     pub fn word(self) -> &'static str {
         match self {
             DefinitionKind::Resource => "resource",

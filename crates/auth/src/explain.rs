@@ -1,28 +1,29 @@
-//! Explains the decisions about a client to operators. The functions that decide for real clients note their steps in a [`Trail`].
+//! Explains access decisions to operators. The same functions that decide for real clients record their steps in a
+//! [`DecisionTrace`].
 
-use broker::access::{Subject, Verdict};
+use broker::access::{AclSubject, Verdict};
 
 use crate::lists::{AclEntry, Ban, Kind};
 
-/// A step of a decision.
+/// One step of an authentication or ACL decision: the source that was consulted, and its verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
-    pub source: Source,
-    /// `None`: this source does not decide, and the next one is asked.
+pub struct DecisionStep {
+    pub source: DecisionSource,
+    /// The verdict of this source; `None` if it does not decide and the next source is consulted.
     pub verdict: Option<Verdict>,
-    /// A sentence, or the rule.
+    /// An explanatory sentence, or the text of the matching rule.
     pub text: String,
 }
 
 /// The part of the access control that a step belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum DecisionSource {
     Ban,
     /// A built-in user.
     User,
     /// An ACL entry that was granted or denied by command.
     AclEntry,
-    /// Facts that came with the client's login.
+    /// Permissions that came with the client's login: superuser status, or the ACL in its token.
     Login,
     AclFile,
     NoMatch,
@@ -30,50 +31,55 @@ pub enum Source {
     Zone,
     /// The state of the node.
     Node,
-    /// A system of the user's, by its name in `acl_order`.
+    /// An external back end, by its name in `acl_order`.
     BackEnd(&'static str),
 }
 
-impl Source {
-    /// Returns the word for it in the REST API.
+impl DecisionSource {
+    /// Returns the name of this source in the REST API.
     pub fn word(self) -> &'static str {
         match self {
-            Source::Ban => "ban",
-            Source::User => "user",
-            Source::AclEntry => "right",
-            Source::Login => "login",
-            Source::AclFile => "acl.conf",
-            Source::NoMatch => "acl_nomatch",
-            Source::Zone => "zone",
-            Source::Node => "node",
-            Source::BackEnd(name) => name,
+            DecisionSource::Ban => "ban",
+            DecisionSource::User => "user",
+            DecisionSource::AclEntry => "right",
+            DecisionSource::Login => "login",
+            DecisionSource::AclFile => "acl.conf",
+            DecisionSource::NoMatch => "acl_nomatch",
+            DecisionSource::Zone => "zone",
+            DecisionSource::Node => "node",
+            DecisionSource::BackEnd(name) => name,
         }
     }
 }
 
-/// Collects the steps of a decision, if anybody wants them.
+/// Collects the steps of a decision when an explanation was requested. Holds `None` for real clients.
 #[derive(Default)]
-pub(crate) struct Trail<'a>(pub Option<&'a mut Vec<Step>>);
+pub(crate) struct DecisionTrace<'a>(pub Option<&'a mut Vec<DecisionStep>>);
 
-impl Trail<'_> {
-    /// True if the decision is about a real client. An explanation counts in no statistics.
-    pub fn is_real(&self) -> bool {
+impl DecisionTrace<'_> {
+    /// Returns whether the decision is for a real client. Decisions made only for an explanation are not counted in metrics.
+    pub fn is_for_real_client(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Adds a step. Its text is only made on request, as this also runs for each client.
+    /// Records a step. `text` is called only if an explanation was requested, because this also runs for every real client.
     #[inline]
-    pub fn note(&mut self, source: Source, verdict: Option<Verdict>, text: impl FnOnce() -> String) {
+    pub fn record_step(
+        &mut self,
+        source: DecisionSource,
+        verdict: Option<Verdict>,
+        text: impl FnOnce() -> String,
+    ) {
         if let Some(steps) = &mut self.0 {
-            steps.push(Step { source, verdict, text: text() });
+            steps.push(DecisionStep { source, verdict, text: text() });
         }
     }
 }
 
-/// The reason for `acl_nomatch`.
+/// The explanation for a decision that `acl_nomatch` made.
 pub(crate) const NO_RULE: &str = "acl_nomatch decides, as no rule applies.";
 
-pub(crate) fn ban(kind: Kind, ban: &Ban) -> String {
+pub(crate) fn describe_ban(kind: Kind, ban: &Ban) -> String {
     let of = match kind {
         Kind::ClientId => "client id",
         Kind::Username => "user name",
@@ -83,17 +89,17 @@ pub(crate) fn ban(kind: Kind, ban: &Ban) -> String {
     format!("Its {of} is banned by {}{reason}.", ban.by)
 }
 
-pub(crate) fn entry(kind: Kind, entry: &AclEntry) -> String {
+pub(crate) fn describe_acl_entry(kind: Kind, entry: &AclEntry) -> String {
     let of = match kind {
         Kind::ClientId => "its client id",
         Kind::Username => "its user name",
         Kind::PeerHost | Kind::All => "all clients",
     };
-    let only = if entry.only.is_none() { String::new() } else { format!(" ({})", entry.only) };
+    let only = if entry.only.is_unrestricted() { String::new() } else { format!(" ({})", entry.only) };
     format!("An ACL rule of {of}, for {}{only}.", entry.topic)
 }
 
-pub(crate) fn grant(who: &Subject<'_>) -> String {
+pub(crate) fn describe_grant(who: &AclSubject<'_>) -> String {
     let is_superuser = who.grant.is_some_and(|grant| grant.is_superuser);
     if is_superuser {
         "It logged in as a superuser, which may do everything."
@@ -103,6 +109,6 @@ pub(crate) fn grant(who: &Subject<'_>) -> String {
     .into()
 }
 
-pub(crate) fn no_user() -> String {
+pub(crate) fn describe_unknown_user() -> String {
     "Neither its client id nor its user name has a password here.".into()
 }

@@ -1,26 +1,26 @@
-//! The place of a feature among the sources of authentication and ACL (ADR 0040). Unlike a back end it learns the result so far, may
-//! give a provisional one, and runs its requests itself.
+//! The hook through which a feature takes part in authentication and ACL decisions (ADR 0040). Unlike a back end, a hook
+//! receives the result so far, may return a provisional result, and runs its own requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::access::Operation;
-use config::{Anonymous, HOOK_SOURCE, Zone};
+use config::{AnonymousPolicy, HOOK_SOURCE, Zone};
 
 use crate::back_end::ClientProfile;
-use crate::method::{Answer, Check, Denial, LoginRequest, Method};
+use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};
 
-/// A source that [`crate::AccessControl::set_hook`] adds. No method may block.
+/// An authentication and ACL source that [`crate::AccessControl::set_hook`] installs. No method may block.
 pub trait AccessHook: Send + Sync {
     fn has_login(&self) -> bool;
 
     fn has_acl(&self) -> bool;
 
-    /// The time after which each request has its ruling.
+    /// Returns the maximum time until a request gets its answer.
     fn time_limit(&self) -> Duration;
 
     /// Starts a request. `done` may be called on any thread.
-    fn ask(self: Arc<Self>, request: HookRequest, done: Box<dyn FnOnce(Ruling) + Send>);
+    fn ask(self: Arc<Self>, request: HookRequest, done: Box<dyn FnOnce(HookAnswer) + Send>);
 }
 
 pub struct HookRequest {
@@ -38,15 +38,15 @@ pub enum Permission {
 
 /// The answer of a hook. `true` allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ruling {
-    /// It counts unless a later source decides.
+pub enum HookAnswer {
+    /// A provisional answer, which applies unless a later source decides.
     Provisional(bool),
     Final(bool),
     /// A final refusal that is not cached, with its cause.
     Failed(String),
 }
 
-/// A hook as a login method.
+/// Adapts an access hook to the interface of an authentication method.
 pub(crate) struct HookMethod(pub Arc<dyn AccessHook>);
 
 impl Method for HookMethod {
@@ -58,18 +58,20 @@ impl Method for HookMethod {
         true
     }
 
-    fn check(&self, login: &LoginRequest<'_>, zone: &Zone) -> Check {
+    fn check(&self, login: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
         let request = HookRequest {
             client: login.profile(),
             permission: Permission::Login { password: login.password.unwrap_or_default().to_vec() },
-            is_allowed: zone.allow_anonymous == Anonymous::Allow,
+            is_allowed: zone.allow_anonymous == AnonymousPolicy::Allow,
         };
         let answer = |ruling| match ruling {
-            Ruling::Provisional(is_allowed) => Answer::Provisional(is_allowed),
-            Ruling::Final(true) => Answer::Allow(None),
-            Ruling::Final(false) | Ruling::Failed(_) => Answer::Deny(Denial::NotAuthorized),
+            HookAnswer::Provisional(is_allowed) => Answer::Provisional(is_allowed),
+            HookAnswer::Final(true) => Answer::Allow(None),
+            HookAnswer::Final(false) | HookAnswer::Failed(_) => Answer::Deny(Denial::NotAuthorized),
         };
         let hook = self.0.clone();
-        Check::Asked(Box::new(move |done| hook.ask(request, Box::new(move |ruling| done(answer(ruling))))))
+        CheckOutcome::Asked(Box::new(move |done| {
+            hook.ask(request, Box::new(move |ruling| done(answer(ruling))))
+        }))
     }
 }

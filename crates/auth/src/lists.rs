@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker::access::rules::{Operations, covers};
-use broker::access::{Operation, Subject, Verdict};
+use broker::access::rules::{Operations, filter_covers};
+use broker::access::{AclSubject, Operation, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns the word for it in commands and record keys.
+    /// Returns the name of this kind in commands and record keys.
     pub fn word(self) -> &'static str {
         match self {
             Kind::ClientId => "clientid",
@@ -44,7 +44,7 @@ impl Kind {
         }
     }
 
-    /// Returns the kind for such a word.
+    /// Parses the name of a kind, as [`Kind::listener_prefix`] returns it.
     pub fn parse(word: &str) -> Option<Kind> {
         [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All].into_iter().find(|k| k.word() == word)
     }
@@ -65,7 +65,7 @@ pub struct Ban {
 pub struct User {
     /// Password hash for [`super::passwords::verify`].
     pub hash: String,
-    /// Keys of the same password, if the user may log in by SCRAM.
+    /// SCRAM keys derived from the same password, if the user may log in by SCRAM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scram: Option<ScramKeys>,
     /// Milliseconds since 1970.
@@ -82,7 +82,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Returns the word for it in record keys.
+    /// Returns the name of this action in record keys.
     fn word(self) -> &'static str {
         match self {
             Action::Pub => "pub",
@@ -91,8 +91,8 @@ impl Action {
         }
     }
 
-    /// Splits publishing and subscribing: each has a record of its own.
-    pub fn each(self) -> &'static [Action] {
+    /// Splits `PubSub` into `Pub` and `Sub`, because each has a separate record.
+    pub fn single_actions(self) -> &'static [Action] {
         match self {
             Action::Pub => &[Action::Pub],
             Action::Sub => &[Action::Sub],
@@ -111,7 +111,7 @@ impl From<Action> for Operations {
     }
 }
 
-/// An ACL entry given by command: it allows or denies an operation.
+/// An ACL entry that an operator added by command. It allows or denies an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclEntry {
     pub topic: String,
@@ -123,7 +123,7 @@ pub struct AclEntry {
     pub created_at: u64,
 }
 
-/// Values by kind and name.
+/// A map whose key is a name together with its kind (client id, user name, address or all clients).
 #[derive(Debug)]
 struct ByName<T>(HashMap<Kind, HashMap<Box<str>, T>>);
 
@@ -219,30 +219,30 @@ impl Lists {
     }
 
     /// True if any ACL entry applies to this client, for any topic.
-    pub(crate) fn has_acl_for(&self, who: &Subject<'_>) -> bool {
-        !self.acl.0.is_empty() && self.acl_of(who).next().is_some()
+    pub(crate) fn has_acl_for(&self, who: &AclSubject<'_>) -> bool {
+        !self.acl.0.is_empty() && self.acl_entries_for(who).next().is_some()
     }
 
-    /// Returns the first ACL entry that matches, and the kind of its holder: first those of the client id, then of the user name, then
-    /// of all clients.
-    pub fn first<'a>(
+    /// Returns the first matching ACL entry, with the kind of name that it belongs to. Entries of the client id are checked
+    /// first, then those of the user name, then those for all clients.
+    pub fn first_matching_acl_entry<'a>(
         &'a self,
-        who: &Subject<'a>,
+        who: &AclSubject<'a>,
         operation: Operation,
         topic: &str,
     ) -> Option<(Kind, &'a AclEntry)> {
         let fits = |(_, entry): &(Kind, &AclEntry)| {
             Operations::from(entry.action).include(operation)
-                && entry.only.conditions().hold(operation)
+                && entry.only.conditions().are_met_by(operation)
                 && match entry.topic.strip_prefix("eq ") {
                     Some(exact) => exact == topic,
-                    None => covers(&entry.topic, topic, who, entry.verdict()),
+                    None => filter_covers(&entry.topic, topic, who, entry.verdict()),
                 }
         };
-        self.acl_of(who).find(fits)
+        self.acl_entries_for(who).find(fits)
     }
 
-    fn acl_of<'a>(&'a self, who: &Subject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
+    fn acl_entries_for<'a>(&'a self, who: &AclSubject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
         let by_id = self.acl.get(Kind::ClientId, who.client_id);
         let by_name = who.username.and_then(|name| self.acl.get(Kind::Username, name));
         let by_kind =
@@ -274,13 +274,14 @@ impl Lists {
 
     /// Returns the account of that name.
     pub fn account(&self, kind: AccountKind, name: &str) -> Option<&Account> {
-        self.accounts.get(kind.names(), name)
+        self.accounts.get(kind.record_key_kind(), name)
     }
 
     /// Returns the accounts of a kind, sorted by name.
     pub fn accounts(&self, kind: AccountKind) -> impl Iterator<Item = (&str, &Account)> {
         let all = self.accounts.all().into_iter();
-        all.filter(move |(names, ..)| *names == kind.names()).map(|(_, name, account)| (name, account))
+        all.filter(move |(names, ..)| *names == kind.record_key_kind())
+            .map(|(_, name, account)| (name, account))
     }
 
     /// Returns the traces that run on all nodes, by name.
@@ -288,7 +289,7 @@ impl Lists {
         &self.traces
     }
 
-    /// Returns the topics whose messages operators measure.
+    /// Returns the topics for which topic metrics are enabled.
     pub fn watched_topics(&self) -> &BTreeSet<String> {
         &self.watched_topics
     }
@@ -312,18 +313,18 @@ impl Lists {
         self.users.all()
     }
 
-    /// Returns the ACL entries of one holder, the newest first.
+    /// Returns the ACL entries of one client id or user name, or those for all clients, newest first.
     pub fn acl_of_holder(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
         self.acl.get(kind, name).into_iter().flat_map(Acl::newest_first)
     }
 
-    /// Returns all ACL entries, sorted by holder; those of one holder from the newest.
+    /// Returns all ACL entries, sorted by the kind and name that they belong to, and then newest first.
     pub fn acl(&self) -> Vec<(Kind, &str, &AclEntry)> {
         let all = self.acl.all().into_iter();
         all.flat_map(|(kind, name, acl)| acl.newest_first().map(move |entry| (kind, name, entry))).collect()
     }
 
-    /// Applies a changed record; `None` as the value: it was removed. Records that this version does not know have no effect.
+    /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
     pub(super) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<Change> {
         let text = std::str::from_utf8(key).ok()?;
         let words: Vec<&str> = text.split('\0').collect();
@@ -331,17 +332,17 @@ impl Lists {
         let kind = Kind::parse(kind)?;
         match (*record, rest) {
             (BAN, []) => {
-                let ban: Option<Ban> = read(value);
+                let ban: Option<Ban> = decode_json_value(value);
                 let is_new = ban.is_some();
                 self.bans.set(kind, name, ban);
                 is_new.then(|| Change::Banned(kind, (*name).to_owned()))
             }
             (ACCOUNT, []) => {
-                self.accounts.set(kind, name, read(value));
+                self.accounts.set(kind, name, decode_json_value(value));
                 None
             }
             (TRACE, []) => {
-                match read(value) {
+                match decode_json_value(value) {
                     Some(trace) => drop(self.traces.insert((*name).to_owned(), trace)),
                     None => drop(self.traces.remove(*name)),
                 }
@@ -355,13 +356,14 @@ impl Lists {
                 None
             }
             (USER, []) => {
-                self.users.set(kind, name, read(value));
+                self.users.set(kind, name, decode_json_value(value));
                 None
             }
             (ACL_ENTRY, _) => {
                 let mut acl = self.acl.take(kind, name).unwrap_or_default();
                 acl.remove(rest);
-                let entry = read::<AclEntry>(value).filter(|entry| entry.words() == rest.join("\0"));
+                let entry = decode_json_value::<AclEntry>(value)
+                    .filter(|entry| entry.key_suffix() == rest.join("\0"));
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
                 Some(Change::Acl)
@@ -382,7 +384,7 @@ impl Lists {
 /// Effect of a changed record on connected clients.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Clients of that name must be disconnected.
+    /// A name was banned: connected clients with that name must be disconnected.
     Banned(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
@@ -390,7 +392,7 @@ pub(super) enum Change {
     Rules,
 }
 
-fn read<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {
+fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {
     serde_json::from_slice(value?).ok()
 }
 
@@ -431,40 +433,41 @@ impl AclEntry {
         if self.allow { Verdict::Allow } else { Verdict::Deny }
     }
 
-    /// Returns the record key of this right of a holder. Publishing and subscribing have separate records, so one can change alone.
-    /// A restriction is one more word: a version without restrictions skips the record, and does not take it for the whole ACL entry.
+    /// Returns the record key of this ACL entry. Publish and subscribe have separate records, so each can change alone. A
+    /// restriction adds a word to the key, so a version without restrictions skips the record instead of applying it
+    /// unrestricted.
     pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
-        [key(ACL_ENTRY, kind, name), self.words().into_bytes()].join(&0u8)
+        [key(ACL_ENTRY, kind, name), self.key_suffix().into_bytes()].join(&0u8)
     }
 
-    /// Its key behind the holder.
-    fn words(&self) -> String {
+    /// Returns the part of the record key after the kind and name: topic, action and optional restriction.
+    fn key_suffix(&self) -> String {
         let only = self.only.to_string();
         [&self.topic, self.action.word(), &only][..if only.is_empty() { 2 } else { 3 }].join("\0")
     }
 
-    fn place(&self) -> (u64, &str) {
+    fn time_and_topic(&self) -> (u64, &str) {
         (self.created_at, &self.topic)
     }
 
-    fn order(&self) -> impl Ord {
-        (self.place(), self.action, &self.only)
+    fn sort_key(&self) -> impl Ord {
+        (self.time_and_topic(), self.action, &self.only)
     }
 
-    /// True if these are the words of its key behind the holder.
+    /// Returns whether `words` equal the part of this entry's record key after the kind and name.
     fn has_key(&self, words: &[&str]) -> bool {
         let [topic, action, only @ ..] = words else { return false };
         self.topic == *topic && self.action.word() == *action && self.only.to_string() == only.join("\0")
     }
 }
 
-/// Returns the record key of a topic whose messages operators measure.
+/// Returns the record key of a topic for which topic metrics are enabled.
 pub fn watched_topic_key(topic: &str) -> Vec<u8> {
     key(WATCHED, Kind::All, topic)
 }
 
 /// True if the name can be part of a record key. MQTT forbids NUL in names too.
-pub fn is_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.contains('\0') && name.len() <= 65_535
 }
 
@@ -482,13 +485,13 @@ mod tests {
         assert_eq!(whole.key(Kind::All, ""), b"right\0all\0\0t\0pub");
         let json = r#"{"topic":"t","action":"pub","allow":true,"created_at":1}"#;
         assert_eq!(serde_json::to_string(&whole).expect("JSON"), json);
-        let restricted = AclEntry { only: Restriction::of_words("qos1").expect("words"), ..whole };
+        let restricted = AclEntry { only: Restriction::from_words("qos1").expect("words"), ..whole };
         assert_eq!(restricted.key(Kind::All, ""), b"right\0all\0\0t\0pub\0qos1");
     }
 
-    fn who(id: &'static str, username: Option<&'static str>) -> Subject<'static> {
+    fn who(id: &'static str, username: Option<&'static str>) -> AclSubject<'static> {
         let peer = "127.0.0.1:1".parse().expect("an address");
-        Subject { client_id: id, username, peer, no_match: Verdict::Deny, sources: &[], grant: None }
+        AclSubject { client_id: id, username, peer, no_match: Verdict::Deny, sources: &[], grant: None }
     }
 
     fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<Change> {
@@ -535,8 +538,10 @@ mod tests {
             put(&mut lists, &entry.key(kind, name), &entry);
         }
         let joe = who("c", Some("joe"));
-        let first = |who: &Subject<'_>, topic| {
-            lists.first(who, Operation::SUBSCRIBE, topic).map(|(kind, entry)| (kind, entry.allow))
+        let first = |who: &AclSubject<'_>, topic| {
+            lists
+                .first_matching_acl_entry(who, Operation::SUBSCRIBE, topic)
+                .map(|(kind, entry)| (kind, entry.allow))
         };
         assert_eq!(first(&joe, "a/c"), Some((Kind::Username, true)));
         assert_eq!(first(&joe, "a/b"), Some((Kind::Username, false)));
@@ -563,8 +568,11 @@ mod tests {
                 put(&mut lists, key, entry);
             }
             entries.reverse();
-            [Operation::PUBLISH, Operation::SUBSCRIBE]
-                .map(|operation| lists.first(&who("c", None), operation, "a/b").map(|(_, entry)| entry.allow))
+            [Operation::PUBLISH, Operation::SUBSCRIBE].map(|operation| {
+                lists
+                    .first_matching_acl_entry(&who("c", None), operation, "a/b")
+                    .map(|(_, entry)| entry.allow)
+            })
         };
         assert_eq!(decided(), [Some(false), Some(true)]);
         assert_eq!(decided(), [Some(false), Some(true)]);
@@ -587,7 +595,10 @@ mod tests {
         let expected: BTreeSet<_> = expected.iter().map(|(topic, time)| (*time, topic.as_str())).collect();
         assert!(expected.len() > 10_000);
         assert!(
-            lists.acl_of_holder(Kind::Username, "joe").map(AclEntry::place).eq(expected.into_iter().rev())
+            lists
+                .acl_of_holder(Kind::Username, "joe")
+                .map(AclEntry::time_and_topic)
+                .eq(expected.into_iter().rev())
         );
     }
 

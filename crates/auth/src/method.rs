@@ -1,4 +1,4 @@
-//! The interface between the decision about a login and the methods: built-in users and back ends.
+//! The interface between the login decision and the authentication methods: built-in users and back ends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ pub struct LoginRequest<'a> {
     pub peer: SocketAddr,
     /// Port of the listener.
     pub listener_port: u16,
-    /// `None` for a client of MQTT.
+    /// The gateway that the client connects through; `None` for a plain MQTT client.
     pub gateway: Option<config::gateways::Kind>,
-    /// Common name and subject of the client's certificate, where back ends want them.
+    /// Common name and subject of the client's certificate, if back ends need them.
     pub common_name: Option<&'a str>,
     pub subject: Option<&'a str>,
-    /// Mountpoint of the zone, without the client's names.
+    /// Mountpoint of the zone, with its placeholders not yet filled in.
     pub mountpoint: Option<&'a str>,
-    /// The client has proved who it is, by its certificate or by SCRAM. No method is asked.
+    /// Whether the client is already authenticated, by its certificate or by SCRAM. If so, no method is consulted.
     pub is_known: bool,
     /// User name that the client's certificate gives (`peer_cert_as_username`).
     pub certificate_username: Option<&'a str>,
@@ -33,7 +33,7 @@ pub struct LoginRequest<'a> {
 }
 
 impl LoginRequest<'_> {
-    /// Returns the client as back ends see it.
+    /// Returns the client data that back ends receive.
     pub fn profile(&self) -> ClientProfile {
         let mount =
             self.mountpoint.map(|mount| broker::fill_mountpoint(mount, self.client_id, self.username));
@@ -57,7 +57,7 @@ pub enum Denial {
     Banned,
     NotAuthorized,
     BadUserNameOrPassword,
-    /// A system that knows the client cannot be asked. The client may try again.
+    /// A back end that may know the client is unreachable. The client may try again.
     ServerUnavailable,
     ServerBusy,
 }
@@ -68,14 +68,14 @@ pub(crate) const UNDECIDED: &str = "it says neither yes nor no to logins";
 /// Answer of a login method.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// The facts that came with it are mostly none.
+    /// The client may connect. The optional grant has extra permissions from the login, and is usually `None`.
     Allow(Option<Arc<Grant>>),
     Deny(Denial),
     /// The method does not know this client. The next method is asked.
     Unknown,
-    /// The next method is asked. If none knows the client, this takes the place of `allow_anonymous`.
+    /// The next method is tried. If no method knows the client, this value decides instead of `allow_anonymous`.
     Provisional(bool),
-    /// The method cannot tell, for this reason. The next one is asked.
+    /// The method failed for the given reason. The next method is tried.
     Failed(String),
 }
 
@@ -84,26 +84,26 @@ pub trait Method: Send + Sync {
     /// The name in `auth_order`.
     fn name(&self) -> &'static str;
 
-    /// True for a system of the user's.
+    /// Returns whether the method queries an external system.
     fn is_back_end(&self) -> bool {
         false
     }
 
     /// Checks a client. This runs on a shard thread and must not block.
-    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> Check;
+    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome;
 }
 
 /// Result of [`Method::check`].
-pub enum Check {
+pub enum CheckOutcome {
     Done(Answer),
-    /// The answer takes time of a processor: the work runs on one of a few worker threads.
-    Slow(Work),
-    /// A server has to be asked: the work starts the request and returns at once.
-    Asked(Work),
+    /// The check is CPU-heavy: the work runs on one of a few worker threads.
+    Slow(CheckWork),
+    /// The check needs an external server: the work starts the request and returns at once.
+    Asked(CheckWork),
 }
 
-/// Work of a login method that takes time. It passes the answer to the callback.
-pub type Work = Box<dyn FnOnce(Callback) + Send>;
+/// The slow part of an authentication check. It passes its answer to the callback.
+pub type CheckWork = Box<dyn FnOnce(Callback) + Send>;
 
 /// Receives the answer of a slow check, on any thread.
 pub type Callback = Box<dyn FnOnce(Answer) + Send>;

@@ -1,5 +1,5 @@
-//! The methods of authentication and ACL. A new one is a file that implements [`BackEnd`], and a row in `open`. Its settings
-//! are a file and a row in `config/src/settings/back_ends/`.
+//! The authentication and ACL methods. To add one, write a file that implements [`BackEnd`] and add a row in `open`. Its
+//! settings need a file and a row in `config/src/settings/back_ends/`.
 
 pub(crate) mod built_in;
 mod http;
@@ -17,9 +17,9 @@ use connectors::mysql::Mysql;
 use connectors::pgsql::Postgresql;
 
 use crate::back_end::BackEnd;
-use crate::back_end::reloading::Reloading;
+use crate::back_end::reloading::ReloadingBackEnd;
 
-/// Opens the back ends that are switched on, in the order of `data/loaded_plugins`. They connect when they are asked first.
+/// Opens the enabled back ends, in the order of `data/loaded_plugins`. Each connects on its first request.
 ///
 /// # Errors
 /// A text for the operator: the settings of a back end are incomplete or contradict each other.
@@ -35,14 +35,14 @@ pub fn open_back_end(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String>
     if source.files.is_empty() {
         return open(source);
     }
-    Ok(Arc::new(Reloading::new(source.clone())?))
+    Ok(Arc::new(ReloadingBackEnd::new(source.clone())?))
 }
 
-/// Opens a back end with what its files hold now.
+/// Opens a back end with the current contents of the files that its settings name.
 pub(crate) fn open(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
     Ok(match &source.settings().map_err(|problems| problems.to_string())? {
         BackEndSettings::Http(settings) => Arc::new(http::WebService::new(settings)?),
-        BackEndSettings::Jwt(settings) => Arc::new(jwt::Tokens::new(settings)?),
+        BackEndSettings::Jwt(settings) => Arc::new(jwt::JwtVerifier::new(settings)?),
         BackEndSettings::Ldap(settings) => Arc::new(ldap::Ldap::new(settings)?),
         #[cfg(not(feature = "mongo"))]
         BackEndSettings::Mongo(_) => {

@@ -11,7 +11,7 @@ use sha2::Digest;
 pub const PASSWORD_BYTES_MAX: usize = 4_096;
 /// First word of a hash in a format of EMQ X 4.4: `emqx4:ALGORITHM:HEX`.
 const LEGACY: &str = "emqx4";
-/// Bytes of the salt before a digest of 4.4. Digests that come from 4.0 have none.
+/// Length of the salt that precedes a digest of EMQ X 4.4. Digests from version 4.0 have no salt.
 const LEGACY_SALT_BYTES: usize = 4;
 
 /// Fast hash algorithm of EMQ X 4.4, as in `auth.mnesia.password_hash`.
@@ -36,7 +36,7 @@ impl LegacyHash {
     }
 
     /// Returns the algorithm that the settings name.
-    pub fn of(settings: &Settings) -> LegacyHash {
+    pub fn from_settings(settings: &Settings) -> LegacyHash {
         LegacyHash::parse(&settings.access.password_hash).expect("the setting allows only these names")
     }
 
@@ -47,8 +47,8 @@ impl LegacyHash {
             .find(|algorithm| algorithm.word() == word)
     }
 
-    /// True if the bytes have the form of a digest by this algorithm, with or without salt.
-    fn made(self, stored: &[u8]) -> bool {
+    /// Returns whether `stored` has the format of a digest of this algorithm, with or without salt.
+    fn matches_digest_format(self, stored: &[u8]) -> bool {
         let digits = match self {
             LegacyHash::Plain => return false,
             LegacyHash::Md5 => 32,
@@ -61,7 +61,7 @@ impl LegacyHash {
             .is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
     }
 
-    /// Returns the digest as 4.4 stores it: hexadecimal digits. That of `plain` is the text itself.
+    /// Returns the digest in hexadecimal digits, as EMQ X 4.4 stores it. For `plain`, the digest is the text itself.
     pub fn digest(self, text: &[u8]) -> Vec<u8> {
         match self {
             LegacyHash::Plain => text.to_vec(),
@@ -73,44 +73,46 @@ impl LegacyHash {
     }
 }
 
-/// Converts a hash that 4.4 has stored: mostly four bytes of salt, then the digest. Returns `None` if there is no digest.
+/// Converts a hash stored by EMQ X 4.4: usually four bytes of salt, then the digest. Returns `None` if there is no digest.
 ///
-/// `algorithm` is the one that the settings name. If the digest has the form of another one, that counts, because the settings of
-/// the old cluster may have been different. Hashes of [`exported`] are recognised.
-pub fn legacy_hash(algorithm: LegacyHash, stored: &[u8]) -> Option<String> {
-    if let Some(own) = std::str::from_utf8(stored).ok().filter(|text| is_own_hash(text)) {
+/// `algorithm` comes from the settings. If the digest has the format of another algorithm, that algorithm is used, because
+/// the old cluster may have had different settings. Hashes from [`export_hash`] are recognised.
+pub fn import_legacy_hash(algorithm: LegacyHash, stored: &[u8]) -> Option<String> {
+    if let Some(own) = std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)) {
         return Some(own.to_owned());
     }
     let others = [LegacyHash::Md5, LegacyHash::Sha, LegacyHash::Sha256, LegacyHash::Sha512];
     let algorithm = match algorithm {
         LegacyHash::Plain => algorithm,
-        named if named.made(stored) => named,
-        named => others.into_iter().find(|other| other.made(stored)).unwrap_or(named),
+        named if named.matches_digest_format(stored) => named,
+        named => others.into_iter().find(|other| other.matches_digest_format(stored)).unwrap_or(named),
     };
     (stored.len() > LEGACY_SALT_BYTES).then(|| format!("{LEGACY}:{}:{}", algorithm.word(), hex(stored)))
 }
 
-/// Converts a password of a dashboard user as 4.4 has stored it: four bytes of salt, then the 16 bytes of an MD5 digest. Hashes of
-/// [`exported`] are recognised.
-pub fn dashboard_hash(stored: &[u8]) -> Option<String> {
+/// Converts a dashboard user's password hash stored by EMQ X 4.4: four bytes of salt, then the 16 bytes of an MD5 digest.
+/// Hashes from [`export_hash`] are recognised.
+pub fn import_dashboard_hash(stored: &[u8]) -> Option<String> {
     match stored.split_at_checked(LEGACY_SALT_BYTES) {
         Some((salt, digest)) if digest.len() == 16 => {
             Some(format!("{LEGACY}:md5:{}", hex(&[salt, hex(digest).as_bytes()].concat())))
         }
-        _ => std::str::from_utf8(stored).ok().filter(|text| is_own_hash(text)).map(str::to_owned),
+        _ => {
+            std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)).map(str::to_owned)
+        }
     }
 }
 
-/// Returns a hash in the form that 4.4 stores. It has no form for argon2id: such a hash is returned as its text, and there no
-/// password matches it.
-pub fn exported(hash: &str) -> Vec<u8> {
+/// Returns a hash in the format that EMQ X 4.4 stores. An argon2id hash has no such format and is returned as text, so in
+/// 4.4 no password matches it.
+pub fn export_hash(hash: &str) -> Vec<u8> {
     let digits = hash.strip_prefix(LEGACY).and_then(|rest| rest.rsplit_once(':'));
     digits.and_then(|(_, digits)| unhex(digits)).unwrap_or_else(|| hash.as_bytes().to_vec())
 }
 
-/// The same for a dashboard user.
-pub fn exported_dashboard_hash(hash: &str) -> Vec<u8> {
-    let stored = exported(hash);
+/// Like [`export_hash`], for the password hash of a dashboard user.
+pub fn export_dashboard_hash(hash: &str) -> Vec<u8> {
+    let stored = export_hash(hash);
     let raw = |stored: &[u8]| {
         let (salt, digits) = stored.split_at_checked(LEGACY_SALT_BYTES)?;
         let digest = std::str::from_utf8(digits).ok().filter(|digits| digits.len() == 32).and_then(unhex)?;
@@ -119,8 +121,8 @@ pub fn exported_dashboard_hash(hash: &str) -> Vec<u8> {
     raw(&stored).unwrap_or(stored)
 }
 
-/// True if the text is an argon2id hash that takes a limited amount of time and memory to verify. It may come from a file.
-pub fn is_own_hash(text: &str) -> bool {
+/// Returns whether the text is an argon2id hash with bounded time and memory costs. The text may come from an imported file.
+pub fn is_bounded_argon2id_hash(text: &str) -> bool {
     let parsed = PasswordHash::new(text).ok().filter(|hash| hash.algorithm == Algorithm::Argon2id.ident());
     let params = parsed.filter(|hash| hash.hash.is_some()).and_then(|hash| Params::try_from(&hash).ok());
     params.is_some_and(|params| params.m_cost() <= 65_536 && params.t_cost() <= 10 && params.p_cost() <= 4)
@@ -131,7 +133,7 @@ pub fn is_legacy(hash: &str) -> bool {
     hash.starts_with(LEGACY)
 }
 
-/// The hash that new passwords of users and client ids get: `auth.mnesia.new_passwords`.
+/// The hash algorithm for new passwords of built-in users and client ids: `auth.mnesia.new_passwords`.
 #[derive(Clone, Copy)]
 pub enum UserHash {
     Argon2id,
@@ -139,11 +141,11 @@ pub enum UserHash {
 }
 
 impl UserHash {
-    pub fn of(settings: &Settings) -> UserHash {
+    pub fn from_settings(settings: &Settings) -> UserHash {
         if settings.access.new_passwords == "sha256" { UserHash::Sha256 } else { UserHash::Argon2id }
     }
 
-    /// Returns `None` if the password is too long.
+    /// Hashes a password with this algorithm. Returns `None` if the password is too long.
     pub fn hash(self, password: &str) -> Option<String> {
         match self {
             UserHash::Argon2id => hash(password.as_bytes()),
@@ -152,7 +154,7 @@ impl UserHash {
     }
 }
 
-/// Hashes a password as 4.4 does. That is enough if it is random, or if the configuration has it as text too.
+/// Hashes a password with salted SHA-256, as 4.4 does. That is enough for a random password, or one in the configuration.
 pub fn quick_hash(password: &str) -> String {
     let salt = platform::random::bytes::<LEGACY_SALT_BYTES>();
     let digest = LegacyHash::Sha256.digest(&[&salt, password.as_bytes()].concat());
@@ -187,11 +189,11 @@ fn verify_legacy(algorithm: LegacyHash, stored: &[u8], password: &[u8]) -> bool 
     let salted = algorithm.digest(&[salt, password].concat());
     let has_no_salt = salted.len() == stored.len();
     let (given, stored) = if has_no_salt { (algorithm.digest(password), stored) } else { (salted, digest) };
-    is_equal(&given, stored)
+    constant_time_eq(&given, stored)
 }
 
-/// Compares all bytes, so that the time does not tell where the first difference is.
-pub(crate) fn is_equal(given: &[u8], stored: &[u8]) -> bool {
+/// Compares in constant time, so that the duration does not reveal the position of the first difference.
+pub(crate) fn constant_time_eq(given: &[u8], stored: &[u8]) -> bool {
     given.len() == stored.len() && given.iter().zip(stored).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
 
@@ -227,17 +229,17 @@ mod tests {
     #[test]
     fn hashes_of_emqx_4_4_are_verified() {
         let stored = [b"salt".as_slice(), hex(&sha2::Sha256::digest(b"saltpublic")).as_bytes()].concat();
-        let sha256 = legacy_hash(LegacyHash::Sha256, &stored).expect("long enough");
+        let sha256 = import_legacy_hash(LegacyHash::Sha256, &stored).expect("long enough");
         assert!(verify(&sha256, b"public"));
         assert!(!verify(&sha256, b"publik"));
         let unsalted = hex(&sha2::Sha256::digest(b"public")).into_bytes();
-        let unsalted = legacy_hash(LegacyHash::Sha256, &unsalted).expect("long enough");
+        let unsalted = import_legacy_hash(LegacyHash::Sha256, &unsalted).expect("long enough");
         assert!(verify(&unsalted, b"public") && !verify(&unsalted, b"publik"));
         // The salt is before the text that is not hashed, and part of it.
-        let plain = legacy_hash(LegacyHash::Plain, b"saltsaltpublic").expect("long enough");
+        let plain = import_legacy_hash(LegacyHash::Plain, b"saltsaltpublic").expect("long enough");
         assert!(verify(&plain, b"public"));
         assert!(!verify(&plain, b"saltpublic") && !verify(&plain, b"saltsaltpublic"));
-        assert_eq!(legacy_hash(LegacyHash::Md5, b"salt"), None);
+        assert_eq!(import_legacy_hash(LegacyHash::Md5, b"salt"), None);
     }
 
     #[test]
@@ -247,8 +249,8 @@ mod tests {
             (vec![], LegacyHash::Sha256),
             (vec![("EMQX_AUTH__MNESIA__PASSWORD_HASH", "md5")], LegacyHash::Md5),
         ] {
-            let settings = config::load(root.path(), &config::Environment::of(variables));
-            assert_eq!(LegacyHash::of(&settings.expect("valid settings")), expected);
+            let settings = config::load(root.path(), &config::Environment::from_pairs(variables));
+            assert_eq!(LegacyHash::from_settings(&settings.expect("valid settings")), expected);
         }
     }
 
@@ -257,20 +259,20 @@ mod tests {
         let own = hash(b"public").expect("short enough");
         let salted = |digits: String| [b"salt".as_slice(), digits.as_bytes()].concat();
         let old = salted(hex(&sha2::Sha256::digest(b"saltpublic")));
-        let old = legacy_hash(LegacyHash::Sha256, &old).expect("long enough");
-        let short = legacy_hash(LegacyHash::Md5, &salted(hex(&md5::Md5::digest(b"saltpublic"))))
+        let old = import_legacy_hash(LegacyHash::Sha256, &old).expect("long enough");
+        let short = import_legacy_hash(LegacyHash::Md5, &salted(hex(&md5::Md5::digest(b"saltpublic"))))
             .expect("long enough");
         for hash in [&own, &old, &short] {
-            let again = legacy_hash(LegacyHash::Sha512, &exported(hash)).expect("it was a hash");
+            let again = import_legacy_hash(LegacyHash::Sha512, &export_hash(hash)).expect("it was a hash");
             assert!(again == *hash && verify(&again, b"public"), "{again}");
         }
         let of_dashboard = [b"salt".as_slice(), &md5::Md5::digest(b"saltpublic")].concat();
-        let hash = dashboard_hash(&of_dashboard).expect("20 bytes");
+        let hash = import_dashboard_hash(&of_dashboard).expect("20 bytes");
         assert!(verify(&hash, b"public") && !verify(&hash, b"Public"));
-        assert_eq!(exported_dashboard_hash(&hash), of_dashboard);
-        assert_eq!(dashboard_hash(&exported_dashboard_hash(&own)), Some(own.clone()));
-        assert_eq!(dashboard_hash(b"short"), None);
+        assert_eq!(export_dashboard_hash(&hash), of_dashboard);
+        assert_eq!(import_dashboard_hash(&export_dashboard_hash(&own)), Some(own.clone()));
+        assert_eq!(import_dashboard_hash(b"short"), None);
         let costly = own.replace("m=19456", "m=4194304");
-        assert!(!is_own_hash(&costly) && dashboard_hash(costly.as_bytes()).is_none());
+        assert!(!is_bounded_argon2id_hash(&costly) && import_dashboard_hash(costly.as_bytes()).is_none());
     }
 }

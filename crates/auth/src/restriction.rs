@@ -1,4 +1,4 @@
-//! The QoS and the retain flag that an ACL entry is for, as users write them: in JSON as EMQX 5 has it, and in words for `emqx_ctl`.
+//! Restricts an ACL entry to some QoS levels or a retain flag. Users write it in EMQX 5's JSON, or as words for `emqx_ctl`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,8 +25,8 @@ impl Restriction {
     ///
     /// # Errors
     /// A text for the operator.
-    pub fn of_fields(object: &Value) -> Result<Restriction, String> {
-        // Some databases have no other numbers than those with a fraction.
+    pub fn from_json_fields(object: &Value) -> Result<Restriction, String> {
+        // Compare as floats, because some databases have only floating-point numbers.
         let level = |value: &Value| (0..=2).find(|level| value.as_f64() == Some(f64::from(*level)));
         let qos = match &object["qos"] {
             Value::Null => Some(BTreeSet::new()),
@@ -50,7 +50,7 @@ impl Restriction {
     ///
     /// # Errors
     /// A text for the operator.
-    pub fn of_words(words: &str) -> Result<Restriction, String> {
+    pub fn from_words(words: &str) -> Result<Restriction, String> {
         let mut restriction = Restriction::default();
         for word in words.split(',').map(str::trim) {
             match (word, word.as_bytes()) {
@@ -68,7 +68,7 @@ impl Restriction {
         Ok(restriction)
     }
 
-    pub fn is_none(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         *self == Restriction::default()
     }
 
@@ -80,7 +80,7 @@ impl Restriction {
     }
 }
 
-/// The form of [`Restriction::of_words`]. It is a part of record keys.
+/// Writes the format that [`Restriction::from_words`] parses. This text is part of record keys.
 impl fmt::Display for Restriction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let retain = self.retain.map(|retain| if retain { "retained" } else { "unretained" }.to_owned());
@@ -91,7 +91,7 @@ impl fmt::Display for Restriction {
 
 impl<'de> Deserialize<'de> for Restriction {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Restriction, D::Error> {
-        Restriction::of_fields(&Value::deserialize(deserializer)?).map_err(de::Error::custom)
+        Restriction::from_json_fields(&Value::deserialize(deserializer)?).map_err(de::Error::custom)
     }
 }
 
@@ -109,19 +109,19 @@ mod tests {
             (json!({"qos": null, "retain": 1}), "retained"),
             (json!({"qos": [1], "retain": false}), "qos1,unretained"),
         ] {
-            let restriction = Restriction::of_fields(&fields).expect("has a sense");
+            let restriction = Restriction::from_json_fields(&fields).expect("has a sense");
             assert_eq!(restriction.to_string(), words);
-            assert_eq!(Restriction::of_fields(&json!(restriction)), Restriction::of_words(words));
+            assert_eq!(Restriction::from_json_fields(&json!(restriction)), Restriction::from_words(words));
         }
     }
 
     #[test]
     fn a_mistake_never_counts_as_no_restriction() {
         for fields in [json!({"qos": 3}), json!({"qos": []}), json!({"qos": "1"}), json!({"retain": "no"})] {
-            assert!(Restriction::of_fields(&fields).is_err(), "{fields}");
+            assert!(Restriction::from_json_fields(&fields).is_err(), "{fields}");
         }
         for words in ["", "qos3", "qos=1", "retained,unretained"] {
-            assert!(Restriction::of_words(words).is_err(), "{words}");
+            assert!(Restriction::from_words(words).is_err(), "{words}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! SCRAM (RFC 5802, RFC 7677): a client proves that it knows its password without sending it.
 //!
-//! The crate `rsasl` has the same, but panics on messages in the wrong form, which any stranger may send.
+//! The crate `rsasl` also implements SCRAM, but panics on malformed messages, which any unauthenticated client can send.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -8,9 +8,9 @@ use hmac::{Hmac, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
-use crate::passwords::is_equal;
+use crate::passwords::constant_time_eq;
 
-/// Rounds of the key derivation. The client computes them at each login, on a small processor too.
+/// Number of PBKDF2 iterations. The client computes them at each login, possibly on a slow processor.
 const ROUNDS: u32 = 16_384;
 
 /// A kind of SCRAM, by its hash function.
@@ -26,7 +26,7 @@ impl Mechanism {
         [Mechanism::Sha256, Mechanism::Sha512].into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    /// Returns the name.
+    /// Returns the SASL name of the mechanism.
     pub fn name(self) -> &'static str {
         match self {
             Mechanism::Sha256 => "SCRAM-SHA-256",
@@ -59,7 +59,7 @@ impl Mechanism {
         }
     }
 
-    fn keys(self, password: &str, salt: &[u8], rounds: u32) -> KeyPair {
+    fn derive_keys(self, password: &str, salt: &[u8], rounds: u32) -> KeyPair {
         let salted = match self {
             Mechanism::Sha256 => {
                 pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password.as_bytes(), salt, rounds).to_vec()
@@ -76,10 +76,10 @@ impl Mechanism {
     }
 }
 
-/// Keys that are made from a password, for each mechanism. Nobody can log in with them.
+/// The SCRAM keys derived from a password, for each mechanism. These keys alone are not enough to log in.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramKeys {
-    /// In base64, as all bytes here.
+    /// The salt in base64, like all binary values in this type.
     salt: String,
     rounds: u32,
     sha256: KeyPair,
@@ -95,23 +95,24 @@ struct KeyPair {
 }
 
 impl ScramKeys {
-    /// Makes the keys. It takes some ten milliseconds. `None`: the password has characters that SCRAM forbids.
-    pub fn of(password: &str) -> Option<ScramKeys> {
-        ScramKeys::with(password, &platform::random::bytes::<16>(), ROUNDS)
+    /// Derives the keys, which takes tens of milliseconds. Returns `None` if the password has characters that SCRAM forbids.
+    pub fn from_password(password: &str) -> Option<ScramKeys> {
+        ScramKeys::derive(password, &platform::random::bytes::<16>(), ROUNDS)
     }
 
-    fn with(password: &str, salt: &[u8], rounds: u32) -> Option<ScramKeys> {
+    fn derive(password: &str, salt: &[u8], rounds: u32) -> Option<ScramKeys> {
         let password = stringprep::saslprep(password).ok()?;
         Some(ScramKeys {
             salt: BASE64_STANDARD.encode(salt),
             rounds,
-            sha256: Mechanism::Sha256.keys(&password, salt, rounds),
-            sha512: Mechanism::Sha512.keys(&password, salt, rounds),
+            sha256: Mechanism::Sha256.derive_keys(&password, salt, rounds),
+            sha512: Mechanism::Sha512.derive_keys(&password, salt, rounds),
         })
     }
 
-    /// Keys that fit no password. An unknown user gets the same salt each time, as a known one does. `secret` is that of the cluster.
-    pub(crate) fn stand_in(username: &str, secret: &str) -> ScramKeys {
+    /// Returns dummy keys that match no password. The salt comes from the cluster's `secret`, so it is stable like a real
+    /// user's.
+    pub(crate) fn dummy(username: &str, secret: &str) -> ScramKeys {
         let salt = Mechanism::Sha256.mac(secret.as_bytes(), format!("scram {username}").as_bytes());
         let none = || KeyPair { stored: String::new(), server: String::new() };
         ScramKeys {
@@ -123,42 +124,42 @@ impl ScramKeys {
     }
 }
 
-/// A login that waits for the client's second message.
+/// The state of a SCRAM login that waits for the client's second message.
 #[derive(Debug)]
-pub struct Exchange {
+pub struct ScramExchange {
     mechanism: Mechanism,
-    /// The user that the client says to be.
+    /// The user name that the client claims.
     pub username: String,
-    /// Both first messages, which the proof is about.
+    /// The first messages of client and server, which the client's proof signs.
     begin: String,
-    /// The beginning that the second message must have.
+    /// The prefix that the client's second message must have.
     expected: String,
     stored: Vec<u8>,
     server: Vec<u8>,
 }
 
-impl Exchange {
-    /// Takes the first message of a client, and returns the answer. `None`: it is not in the form of SCRAM, or asks for something that
-    /// the node does not have.
+impl ScramExchange {
+    /// Handles the client's first message, and returns the server's reply. Returns `None` if the message is not valid SCRAM,
+    /// or requests a feature that the node does not support.
     pub(crate) fn begin(
         mechanism: Mechanism,
         message: &[u8],
         keys_of: impl FnOnce(&str) -> ScramKeys,
-    ) -> Option<(Exchange, String)> {
+    ) -> Option<(ScramExchange, String)> {
         let nonce = BASE64_STANDARD.encode(platform::random::bytes::<18>());
-        Exchange::begin_with(mechanism, message, keys_of, &nonce)
+        ScramExchange::begin_with_nonce(mechanism, message, keys_of, &nonce)
     }
 
-    fn begin_with(
+    fn begin_with_nonce(
         mechanism: Mechanism,
         message: &[u8],
         keys_of: impl FnOnce(&str) -> ScramKeys,
         own_nonce: &str,
-    ) -> Option<(Exchange, String)> {
+    ) -> Option<(ScramExchange, String)> {
         let message = std::str::from_utf8(message).ok()?;
         let mut parts = message.splitn(3, ',');
         let (binding, on_behalf, bare) = (parts.next()?, parts.next()?, parts.next()?);
-        // `p=…` binds the login to the TLS connection, which the node does not offer.
+        // `p=…` requests TLS channel binding, which the node does not support.
         if !["n", "y"].contains(&binding) {
             return None;
         }
@@ -177,7 +178,7 @@ impl Exchange {
         let nonce = format!("{client_nonce}{own_nonce}");
         let answer = format!("r={nonce},s={},i={}", keys.salt, keys.rounds);
         let header = BASE64_STANDARD.encode(format!("{binding},{on_behalf},"));
-        let exchange = Exchange {
+        let exchange = ScramExchange {
             mechanism,
             username,
             begin: format!("{bare},{answer}"),
@@ -188,7 +189,7 @@ impl Exchange {
         Some((exchange, answer))
     }
 
-    /// Takes the second message. Returns the answer if the client has proved that it knows the password.
+    /// Handles the client's second message. Returns the server's reply if the client has proved that it knows the password.
     pub fn finish(&self, message: &[u8]) -> Option<String> {
         let message = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = message.rsplit_once(",p=")?;
@@ -203,7 +204,7 @@ impl Exchange {
             return None;
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
-        let is_valid = is_equal(&self.mechanism.hash(&client_key), &self.stored);
+        let is_valid = constant_time_eq(&self.mechanism.hash(&client_key), &self.stored);
         let answer = self.mechanism.mac(&self.server, about.as_bytes());
         is_valid.then(|| format!("v={}", BASE64_STANDARD.encode(answer)))
     }
@@ -218,10 +219,10 @@ mod tests {
     const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
     const SECOND: &str = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 
-    fn example() -> (Exchange, String) {
+    fn example() -> (ScramExchange, String) {
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
-        let keys = ScramKeys::with("pencil", &salt, 4_096).expect("keys");
-        Exchange::begin_with(Mechanism::Sha256, FIRST, |_| keys, NONCE).expect("a valid message")
+        let keys = ScramKeys::derive("pencil", &salt, 4_096).expect("keys");
+        ScramExchange::begin_with_nonce(Mechanism::Sha256, FIRST, |_| keys, NONCE).expect("a valid message")
     }
 
     #[test]
@@ -245,8 +246,8 @@ mod tests {
             assert_eq!(exchange.finish(&changed), None, "byte {at}");
             assert_eq!(exchange.finish(&SECOND.as_bytes()[..at]), None, "length {at}");
         }
-        let keys = |name: &str| ScramKeys::stand_in(name, "secret");
-        let begin = |message: &[u8]| Exchange::begin(Mechanism::Sha512, message, keys);
+        let keys = |name: &str| ScramKeys::dummy(name, "secret");
+        let begin = |message: &[u8]| ScramExchange::begin(Mechanism::Sha512, message, keys);
         for at in 0..FIRST.len() - 19 {
             assert!(begin(&FIRST[..at]).is_none(), "length {at}");
         }
@@ -258,8 +259,8 @@ mod tests {
     #[test]
     fn an_unknown_user_looks_like_a_known_one_and_never_gets_in() {
         let begin = |secret: &str| {
-            let keys = |name: &str| ScramKeys::stand_in(name, secret);
-            Exchange::begin_with(Mechanism::Sha256, FIRST, keys, NONCE).expect("a valid message")
+            let keys = |name: &str| ScramKeys::dummy(name, secret);
+            ScramExchange::begin_with_nonce(Mechanism::Sha256, FIRST, keys, NONCE).expect("a valid message")
         };
         let (exchange, answer) = begin("one");
         assert_eq!((answer == begin("one").1, answer == begin("two").1), (true, false));

@@ -1,33 +1,33 @@
-//! The sources of authentication and ACL that are in force. A change of a plugin replaces them as a whole (ADR 0029).
+//! The active authentication and ACL sources. Any change of a plugin replaces them as a whole (ADR 0029).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use broker::access::{Access, Operation, Subject, Verdict};
+use broker::access::{Access, AclSubject, Operation, Verdict};
 use config::{HOOK_SOURCE, Settings};
 use parking_lot::RwLock;
 use platform::Clock;
 
 use crate::acl_file::RuleFile;
 use crate::back_end::thread::OpenBackEnd;
-use crate::explain::{self, Source, Trail};
+use crate::explain::{self, DecisionSource, DecisionTrace};
 use crate::hook::{AccessHook, HookMethod};
 use crate::lists::Lists;
 use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
-use crate::usage::{SourceState, SourceStatus, Usage};
+use crate::usage::{SourceState, SourceStatus, SourceUsage};
 
-/// The use of sources, by their names.
-type Usages = BTreeMap<&'static str, Arc<Usage>>;
+/// The usage metrics of each source, by source name.
+type UsageBySource = BTreeMap<&'static str, Arc<SourceUsage>>;
 
 /// An immutable snapshot of the login methods and the ACL sources.
 #[derive(Clone, Default)]
 pub struct Sources {
-    /// Counts the replacements. A login that began with earlier sources begins again.
+    /// Incremented each time the sources are replaced. A login that began with an older generation starts again.
     pub(crate) generation: u32,
     pub(crate) lists: Arc<RwLock<Lists>>,
-    /// Changes with every change of the ACL entries in `lists`.
+    /// A counter that changes whenever the ACL entries in `lists` change.
     pub(crate) version: Arc<AtomicU32>,
     pub(crate) rules: Arc<RuleFile>,
     pub(crate) back_ends: Vec<Arc<OpenBackEnd>>,
@@ -41,21 +41,21 @@ pub struct Sources {
     pub(crate) has_remote_acl: bool,
     /// True if the plugin `emqx_auth_mnesia` is on.
     pub(crate) has_built_in: bool,
-    /// A back end that fails refuses clients that no other one lets in.
+    /// Whether the failure of a back end refuses clients that no other source accepts.
     pub(crate) refuses_on_error: bool,
-    pub(crate) login_usage: Usages,
-    /// Only back ends and the hook have an entry.
-    pub(crate) acl_usage: Usages,
+    pub(crate) login_usage: UsageBySource,
+    /// Usage metrics of the ACL sources. Only back ends and the hook have an entry.
+    pub(crate) acl_usage: UsageBySource,
 }
 
-/// An ACL source to publish and subscribe.
+/// A source of ACL decisions about publishing and subscribing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AclSource {
-    /// ACL entries that were granted or denied by command.
+    /// The ACL entries that operators added by command.
     BuiltIn,
     /// The rules of `acl_file`.
     File,
-    /// A back end, by its number.
+    /// A back end, by its index in `back_ends`.
     BackEnd(usize),
     Hook,
 }
@@ -67,8 +67,8 @@ impl AclSource {
 }
 
 impl Sources {
-    /// Returns the sources of the settings. [`Sources::succeed`] completes them.
-    pub(crate) fn next(
+    /// Builds new sources from the settings. [`Sources::into_next_generation`] completes them.
+    pub(crate) fn with_settings(
         &self,
         settings: &Settings,
         rules: Arc<RuleFile>,
@@ -100,8 +100,12 @@ impl Sources {
         }
     }
 
-    /// Makes these sources the generation after `current`, with this hook and in their order.
-    pub(crate) fn succeed(mut self, current: &Sources, hook: Option<Arc<dyn AccessHook>>) -> Sources {
+    /// Makes these sources the generation after `current`: adds the hook, and sorts them by `auth_order` and `acl_order`.
+    pub(crate) fn into_next_generation(
+        mut self,
+        current: &Sources,
+        hook: Option<Arc<dyn AccessHook>>,
+    ) -> Sources {
         self.methods.retain(|method| method.name() != HOOK_SOURCE);
         self.acl_sources.retain(|(name, _)| *name != HOOK_SOURCE);
         if let Some(hook) = &hook {
@@ -114,8 +118,9 @@ impl Sources {
         self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
         self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
-        let kept =
-            |usages: &Usages, name: &'static str| (name, usages.get(name).cloned().unwrap_or_default());
+        let kept = |usages: &UsageBySource, name: &'static str| {
+            (name, usages.get(name).cloned().unwrap_or_default())
+        };
         self.login_usage =
             self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
         let remote = self.acl_sources.iter().filter(|(_, source)| source.is_remote());
@@ -123,12 +128,12 @@ impl Sources {
         Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, ..self }
     }
 
-    /// Returns the login methods in their order.
+    /// Returns the status of each authentication method, in the order in which they are tried.
     pub fn login_status(&self) -> Vec<SourceStatus> {
         self.methods.iter().map(|method| self.status(method.name(), &self.login_usage)).collect()
     }
 
-    /// Returns the ACL sources in their order.
+    /// Returns the status of each ACL source, in the order in which they are consulted.
     pub fn acl_status(&self) -> Vec<SourceStatus> {
         let status = |name| {
             let status = self.status(name, &self.acl_usage);
@@ -142,7 +147,7 @@ impl Sources {
         self.acl_sources.iter().map(|(name, _)| status(*name)).collect()
     }
 
-    fn status(&self, name: &str, usages: &Usages) -> SourceStatus {
+    fn status(&self, name: &str, usages: &UsageBySource) -> SourceStatus {
         let mut status = usages.get(name).map(|usage| usage.status()).unwrap_or_default();
         match self.back_end(name).map(OpenBackEnd::metrics) {
             Some(metrics) if metrics.down.is_some() => {
@@ -163,60 +168,66 @@ impl Sources {
         &self.rules.sources
     }
 
-    /// Replaces the rules of `acl_file` by those of other sources.
+    /// Replaces the rules of `acl_file` with the rules in `other`.
     pub fn take_file_rules(&mut self, other: Sources) {
         self.rules = other.rules;
     }
 
-    /// Returns whether back ends are asked about the ACL.
+    /// Returns whether a back end or the hook is among the ACL sources.
     #[inline]
     pub fn has_remote_acl(&self) -> bool {
         self.has_remote_acl
     }
 
-    /// Decides whether a client may publish or subscribe, by the sources that this node has itself.
-    fn authorize(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
-        let answer = |source| self.local_verdict(source, who, operation, topic, &mut Trail::default());
-        granted(who, operation, topic)
+    /// Decides whether a client may publish or subscribe, using only local sources: no back end and no hook.
+    fn authorize(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
+        let answer =
+            |source| self.local_verdict(source, who, operation, topic, &mut DecisionTrace::default());
+        login_grant_verdict(who, operation, topic)
             .or_else(|| self.sources_for(who).find_map(answer))
             .unwrap_or(who.no_match)
     }
 
     /// Returns the sources that are asked about the ACL of a client, in their order.
-    pub(crate) fn sources_for<'a>(&'a self, who: &'a Subject<'_>) -> impl Iterator<Item = AclSource> + 'a {
+    pub(crate) fn sources_for<'a>(&'a self, who: &'a AclSubject<'_>) -> impl Iterator<Item = AclSource> + 'a {
         let of_name = |name: &String| self.acl_sources.iter().find(|(known, _)| known == name);
         let named = who.sources.iter().filter_map(of_name);
         let all = self.acl_sources.iter().filter(|_| who.sources.is_empty());
         named.chain(all).map(|(_, source)| *source)
     }
 
-    /// Asks one ACL source. Back ends have no answer here.
+    /// Returns the verdict of one local ACL source. Always returns `None` for back ends and the hook.
     pub(crate) fn local_verdict(
         &self,
         source: AclSource,
-        who: &Subject<'_>,
+        who: &AclSubject<'_>,
         operation: Operation,
         topic: &str,
-        trail: &mut Trail<'_>,
+        trail: &mut DecisionTrace<'_>,
     ) -> Option<Verdict> {
         match source {
             AclSource::BuiltIn => {
                 let lists = self.lists.read();
-                let Some((kind, entry)) = lists.first(who, operation, topic) else {
+                let Some((kind, entry)) = lists.first_matching_acl_entry(who, operation, topic) else {
                     let text = || "No ACL rule that was added by command applies.".into();
-                    trail.note(Source::AclEntry, None, text);
+                    trail.record_step(DecisionSource::AclEntry, None, text);
                     return None;
                 };
-                trail.note(Source::AclEntry, Some(entry.verdict()), || explain::entry(kind, entry));
+                trail.record_step(DecisionSource::AclEntry, Some(entry.verdict()), || {
+                    explain::describe_acl_entry(kind, entry)
+                });
                 Some(entry.verdict())
             }
             AclSource::File => {
                 let file = &self.rules;
-                let Some((number, rule)) = file.rules.first(who, operation, topic) else {
-                    trail.note(Source::AclFile, None, || "No rule of acl.conf applies.".into());
+                let Some((number, rule)) = file.rules.first_match(who, operation, topic) else {
+                    trail
+                        .record_step(DecisionSource::AclFile, None, || "No rule of acl.conf applies.".into());
                     return None;
                 };
-                trail.note(Source::AclFile, Some(rule.verdict), || file.sources[number].clone());
+                trail.record_step(DecisionSource::AclFile, Some(rule.verdict), || {
+                    file.sources[number].clone()
+                });
                 Some(rule.verdict)
             }
             AclSource::BackEnd(_) | AclSource::Hook => None,
@@ -224,16 +235,16 @@ impl Sources {
     }
 }
 
-/// Answers a shard's requests about publishing and subscribing. The shard gets new sources by a command, so they never change in the
-/// middle of a packet.
+/// Authorizes publishes and subscriptions for a shard. The shard receives new sources by a command, so they never change in
+/// the middle of a packet.
 pub struct Authorizer(pub Arc<Sources>);
 
 impl Access for Authorizer {
-    fn ask(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
+    fn check_permission(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
         self.0.authorize(who, operation, topic)
     }
 
-    fn always(&self, who: &Subject<'_>, operation: Operation) -> Option<Verdict> {
+    fn uniform_verdict(&self, who: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         if who.grant.is_some_and(|grant| grant.is_superuser) {
             return Some(Verdict::Allow);
         }
@@ -248,27 +259,34 @@ impl Access for Authorizer {
         if !self.0.sources_for(who).any(|source| source == AclSource::File) {
             return Some(who.no_match);
         }
-        self.0.rules.rules.always(who, operation)
+        self.0.rules.rules.uniform_verdict(who, operation)
     }
 
     fn version(&self) -> u32 {
         self.0.version.load(Ordering::Acquire)
     }
 
-    fn needs_back_end(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> bool {
-        if !self.0.has_remote_acl || granted(who, operation, topic).is_some() {
+    fn needs_back_end(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
+        if !self.0.has_remote_acl || login_grant_verdict(who, operation, topic).is_some() {
             return false;
         }
         let decides = |source: &AclSource| {
             source.is_remote()
-                || self.0.local_verdict(*source, who, operation, topic, &mut Trail::default()).is_some()
+                || self
+                    .0
+                    .local_verdict(*source, who, operation, topic, &mut DecisionTrace::default())
+                    .is_some()
         };
         self.0.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
     }
 }
 
-/// Returns the verdict of the facts that came with a client's login.
-pub(crate) fn granted(who: &Subject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
+/// Returns the verdict of the permissions from a client's login: superuser status, or the ACL in its token.
+pub(crate) fn login_grant_verdict(
+    who: &AclSubject<'_>,
+    operation: Operation,
+    topic: &str,
+) -> Option<Verdict> {
     let grant = who.grant?;
     if grant.is_superuser {
         return Some(Verdict::Allow);

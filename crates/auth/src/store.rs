@@ -5,8 +5,8 @@ use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use broker::retained::Removed;
-use cluster::replica::{Buckets, Origin, Stamp};
+use broker::retained::Tombstones;
+use cluster::replica::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
 use platform::Clock;
@@ -16,17 +16,17 @@ use store::{Space, Store, StoreError};
 use crate::lists::{Change, Kind, Lists};
 use crate::topic_ids::TopicIds;
 
-/// Stamp of the last write, and the value; `None`: the record was removed.
+/// The timestamp of the last write, and the value. A value of `None` is a tombstone.
 type Record = (Stamp, Option<Bytes>);
 
 /// A key or a value.
 type Bytes = Arc<[u8]>;
 
-/// The bans, users, ACL entries and accounts at one moment. It shares the records, so making it copies none.
+/// A snapshot of the bans, users, ACL entries and accounts. It shares the records, so taking it copies no data.
 pub struct Snapshot(Vec<(Bytes, Bytes)>);
 
 impl Snapshot {
-    /// Returns them as lists. That takes longer: call it on a thread of its own.
+    /// Decodes the records into [`Lists`]. This is slow, so call it on a separate thread.
     pub fn into_lists(self) -> Lists {
         let mut lists = Lists::default();
         for (key, value) in self.0 {
@@ -39,9 +39,9 @@ impl Snapshot {
 /// The access records, and the [`Lists`] that are built from them.
 pub struct AccessStore {
     records: BTreeMap<Bytes, Record>,
-    /// Tombstones of removed records. Their number is limited, because flapping detection creates new bans for ever.
-    removed: Removed,
-    buckets: Buckets,
+    /// Tombstones of removed records. Their number is limited, because flapping detection keeps creating new bans.
+    removed: Tombstones,
+    buckets: BucketDigests,
     lists: Arc<RwLock<Lists>>,
     version: Arc<AtomicU32>,
     /// New bans since the last [`AccessStore::take_banned`].
@@ -65,8 +65,8 @@ impl AccessStore {
         let space = store.space("access")?;
         let mut this = AccessStore {
             records: BTreeMap::new(),
-            removed: Removed::default(),
-            buckets: Buckets::default(),
+            removed: Tombstones::default(),
+            buckets: BucketDigests::default(),
             lists: Arc::default(),
             version: Arc::default(),
             banned: Vec::new(),
@@ -94,7 +94,7 @@ impl AccessStore {
         self.lists.clone()
     }
 
-    /// Returns the counter of changes. Permissions that were checked under another number may be out of date.
+    /// Returns the change counter. Permissions that were checked at a different counter value may be out of date.
     pub fn version(&self) -> Arc<AtomicU32> {
         self.version.clone()
     }
@@ -115,19 +115,19 @@ impl AccessStore {
         std::mem::take(&mut self.rules_changed)
     }
 
-    /// Writes or removes a record with the lowest stamp above its present one, so that a later write by another node wins.
-    /// Returns the stamp.
-    pub fn write_yielding(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
+    /// Writes or removes a record with the lowest timestamp above its current one, so that a later write by another node
+    /// wins. Returns that timestamp.
+    pub fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
         let node = self.clock.stamp().node;
         let stamp = Stamp { time: 0, node }.after(self.stamp(key).unwrap_or_default());
         self.apply(key, stamp, value, Origin::Local);
         stamp
     }
 
-    /// True if no command has written any record. Users from the settings do not count: [`AccessStore::write_yielding`] has
-    /// given them time 0.
-    pub fn is_blank(&self) -> bool {
-        self.of_operators().all(|(_, (stamp, _))| stamp.time == 0)
+    /// Returns whether no command has written any record. Users from the settings do not count, because
+    /// [`AccessStore::write_low_priority`] has given them time 0.
+    pub fn has_no_operator_writes(&self) -> bool {
+        self.operator_records().all(|(_, (stamp, _))| stamp.time == 0)
     }
 
     /// Deletes all records, on disk too.
@@ -139,8 +139,8 @@ impl AccessStore {
                 done: None,
             });
         }
-        self.removed = Removed::default();
-        self.buckets = Buckets::default();
+        self.removed = Tombstones::default();
+        self.buckets = BucketDigests::default();
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
         self.acl_changed = true;
@@ -149,14 +149,16 @@ impl AccessStore {
 
     /// Returns all records as they are now.
     pub fn snapshot(&self) -> Snapshot {
-        let live = self.of_operators().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
+        let live =
+            self.operator_records().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
         Snapshot(live.collect())
     }
 
-    /// Returns all records as text, one line of key and JSON each, for the backup before a wipe. It has the secrets of resources and settings.
+    /// Returns all records as lines of key and JSON, for the backup before a wipe. The text includes the secrets of
+    /// resources and settings.
     pub fn dump(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for (key, value) in self.of_operators().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {
+        for (key, value) in self.operator_records().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {
             out.extend_from_slice(String::from_utf8_lossy(key).replace('\0', " ").as_bytes());
             out.push(b' ');
             out.extend_from_slice(value);
@@ -165,8 +167,8 @@ impl AccessStore {
         out
     }
 
-    /// All records but the topic ids, which belong to sessions.
-    fn of_operators(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
+    /// Returns all records except the MQTT-SN topic ids, which belong to sessions instead of operators.
+    fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
         let Range { start, end } = TopicIds::KEYS;
         let before = self.records.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
         before.chain(self.records.range::<[u8], _>((Bound::Included(end), Bound::Unbounded)))
@@ -184,7 +186,7 @@ impl AccessStore {
         } else {
             self.removed.insert(name, stamp);
         }
-        if let Some(client_id) = TopicIds::client_of(key) {
+        if let Some(client_id) = TopicIds::client_id_in_key(key) {
             return self.lists.write().topic_ids.set(client_id, shared);
         }
         match self.lists.write().apply(key, value) {
@@ -208,7 +210,7 @@ impl Records for AccessStore {
 
     fn apply(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>, _: Origin) {
         self.clock.observe(stamp, Clock::epoch());
-        while let Some(oldest) = self.removed.one_too_many() {
+        while let Some(oldest) = self.removed.oldest_if_over_limit() {
             self.purge(oldest.as_bytes());
         }
         self.insert(key, stamp, value);
@@ -243,7 +245,7 @@ impl Records for AccessStore {
         }
     }
 
-    fn buckets(&self) -> &Buckets {
+    fn buckets(&self) -> &BucketDigests {
         &self.buckets
     }
 }
@@ -271,11 +273,11 @@ mod tests {
         let mut access = open(&store, thread.disk());
         let key = Ban::key(Kind::ClientId, "x");
         let (first, second) = (Stamp { time: 5 << 16, node: 7 }, Stamp { time: 6 << 16, node: 7 });
-        access.write_yielding(&User::key(Kind::Username, "from the settings"), Some(b"{}"));
-        assert!(access.is_blank());
+        access.write_low_priority(&User::key(Kind::Username, "from the settings"), Some(b"{}"));
+        assert!(access.has_no_operator_writes());
         access.apply(&key, first, Some(&ban(1)), Origin::Peer);
-        assert!(!access.is_blank() && access.take_banned().is_empty());
-        let removed = access.write_yielding(&key, None);
+        assert!(!access.has_no_operator_writes() && access.take_banned().is_empty());
+        let removed = access.write_low_priority(&key, None);
         assert!(
             first < removed && removed < second,
             "another node may have written the second ban meanwhile"
@@ -297,7 +299,7 @@ mod tests {
         access.apply(&key(1_150), Stamp { time: 1_150, node: 1 }, Some(&ban(1)), Origin::Peer);
         assert!(access.stamp(&key(1)).is_none() && access.stamp(&key(1_149)).is_some());
         let before = access.records.len();
-        access.write_yielding(&key(1_150), None);
+        access.write_low_priority(&key(1_150), None);
         assert_eq!(access.records.len(), before);
         thread.stop();
     }

@@ -6,10 +6,10 @@ use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 const PREFIX: &str = "topic_ids\0all\0";
-/// A record counts as its client id, its value, and these bytes for the maps.
+/// Estimated map overhead of one record in bytes, in addition to its client id and value.
 const RECORD_BYTES: usize = 256;
 
-/// One record for each client id.
+/// The MQTT-SN topic ids of persistent sessions, as one record for each client id.
 #[derive(Default)]
 pub struct TopicIds {
     records: BTreeMap<Arc<str>, Arc<[u8]>>,
@@ -17,7 +17,7 @@ pub struct TopicIds {
 }
 
 impl TopicIds {
-    /// The keys of all such records.
+    /// The key range of all topic id records.
     pub(crate) const KEYS: Range<&'static [u8]> = PREFIX.as_bytes().."topic_ids\0all\x01".as_bytes();
 
     /// Returns the record key for a client id.
@@ -25,23 +25,23 @@ impl TopicIds {
         [PREFIX, client_id].concat().into_bytes()
     }
 
-    /// Returns the client id if the key is that of such a record.
-    pub(crate) fn client_of(key: &[u8]) -> Option<&str> {
+    /// Returns the client id in the key of a topic id record, or `None` for any other key.
+    pub(crate) fn client_id_in_key(key: &[u8]) -> Option<&str> {
         str::from_utf8(key.strip_prefix(PREFIX.as_bytes())?).ok()
     }
 
-    /// Returns the record of a client. Each write makes a new allocation.
+    /// Returns the record of a client. Each write creates a new `Arc`, so a changed pointer means a changed record.
     pub fn record(&self, client_id: &str) -> Option<&Arc<[u8]>> {
         self.records.get(client_id)
     }
 
-    /// Returns all later client ids with a record, in their order.
-    pub fn after(&self, client_id: &str) -> impl Iterator<Item = Arc<str>> {
+    /// Returns the client ids that have a record and sort after `client_id`, in ascending order.
+    pub fn client_ids_after(&self, client_id: &str) -> impl Iterator<Item = Arc<str>> {
         let later = self.records.range::<str, _>((Bound::Excluded(client_id), Bound::Unbounded));
         later.map(|(client_id, _)| client_id.clone())
     }
 
-    /// The memory of all records.
+    /// Returns the estimated memory of all records, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

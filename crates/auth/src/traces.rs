@@ -9,7 +9,7 @@ use crate::lists::Kind;
 pub struct ClusterTrace {
     /// `clientid`, `topic` or `ip_address`.
     pub kind: String,
-    /// The client id, the filter, or the beginning of the address.
+    /// The traced client id, topic filter or address prefix.
     pub subject: String,
     pub start_at: u64,
     pub end_at: u64,
@@ -33,5 +33,5 @@ impl ClusterTrace {
     }
 }
 
-/// First word of the record keys.
+/// First word of the record key of every trace.
 pub(crate) const TRACE: &str = "trace";

@@ -11,17 +11,17 @@ use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::method::{Answer, Check, Denial, UNDECIDED, Work};
+use crate::method::{Answer, CheckOutcome, CheckWork, Denial, UNDECIDED};
 
-/// Answers whose times are kept.
+/// Number of recent response times that are kept for the latency percentiles.
 const TIMES_MAX: usize = 200;
 
-/// The verdict of a source, `None` if it leaves the decision to the next one, or its error.
+/// The result of one source: its verdict, `None` if it leaves the decision to the next source, or its error.
 pub(crate) type Outcome<'a> = Result<Option<Verdict>, &'a str>;
 
-/// The use of one source, either for logins or for the ACL. An answer that a shard gets at once takes no lock.
+/// The counters and latencies of one source, for either logins or the ACL. Counting an immediate answer takes no lock.
 #[derive(Default)]
-pub(crate) struct Usage {
+pub(crate) struct SourceUsage {
     allowed: AtomicU64,
     denied: AtomicU64,
     no_match: AtomicU64,
@@ -68,31 +68,31 @@ pub struct SourceAnswers {
     pub failed: u64,
 }
 
-impl Usage {
-    /// Counts the answer of a login method, now or when it comes.
-    pub fn watch(self: &Arc<Self>, check: Check) -> Check {
-        let timed = |work: Work| -> Work {
+impl SourceUsage {
+    /// Wraps the check of an authentication method, so that its answer is counted now or when it arrives.
+    pub fn instrument_check(self: &Arc<Self>, check: CheckOutcome) -> CheckOutcome {
+        let timed = |work: CheckWork| -> CheckWork {
             let (usage, began) = (self.clone(), Instant::now());
             Box::new(move |done| {
                 work(Box::new(move |answer| {
-                    usage.count_since(began, outcome_of(&answer));
+                    usage.count_with_latency(began, outcome_of(&answer));
                     done(answer);
                 }));
             })
         };
         match check {
-            Check::Done(answer) => {
+            CheckOutcome::Done(answer) => {
                 self.count(outcome_of(&answer));
-                Check::Done(answer)
+                CheckOutcome::Done(answer)
             }
-            Check::Slow(work) => Check::Slow(timed(work)),
-            Check::Asked(work) => Check::Asked(timed(work)),
+            CheckOutcome::Slow(work) => CheckOutcome::Slow(timed(work)),
+            CheckOutcome::Asked(work) => CheckOutcome::Asked(timed(work)),
         }
     }
 
-    /// Counts an answer that a client has waited for.
-    pub fn count_since(&self, began: Instant, outcome: Outcome<'_>) {
-        // An open circuit breaker fails at once, which would look like a fast server.
+    /// Counts an answer that a client has waited for since `began`, and records its latency.
+    pub fn count_with_latency(&self, began: Instant, outcome: Outcome<'_>) {
+        // Skip the latency of errors: an open circuit breaker fails at once, which would look like a fast server.
         if outcome.is_ok() {
             let mut times = self.times_ms.lock();
             times.truncate(TIMES_MAX - 1);

@@ -1,7 +1,7 @@
 //! Threads for login checks that take time, such as comparing passwords.
 //!
-//! Addresses take turns: a client that tries many passwords delays only the checks of its own address. The queue has a limit;
-//! when it is full, new clients are told that the server is busy.
+//! Client addresses are served round-robin: a client that tries many passwords delays only the checks of its own address.
+//! The queue has a limit; when it is full, new clients are told that the server is busy.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,19 +10,19 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use platform::background;
 
-/// Checks that may wait.
+/// Maximum number of queued login checks.
 const QUEUE_MAX: usize = 10_000;
 
-/// A check to run.
-pub struct Job {
+/// A login check that waits for a worker thread.
+pub struct LoginCheckJob {
     /// Address of the client.
     pub address: IpAddr,
-    /// Dropped when the connection ends. The check is skipped then.
+    /// A token that the connection owns. Once the connection has ended, the check is skipped.
     pub is_wanted: Weak<()>,
     pub run: Box<dyn FnOnce() + Send>,
 }
 
-/// The threads. They start with the first check.
+/// The worker threads for slow login checks. They start with the first check.
 #[derive(Default)]
 pub struct WorkerPool(Mutex<Option<Arc<Shared>>>);
 
@@ -32,18 +32,18 @@ struct Shared {
     job_added: Condvar,
 }
 
-/// Waiting checks by address. The address whose turn is next comes first.
+/// Queued login checks, grouped by client address. The address that is served next comes first.
 #[derive(Default)]
 struct FairQueue {
-    addresses: VecDeque<(IpAddr, VecDeque<Job>)>,
+    addresses: VecDeque<(IpAddr, VecDeque<LoginCheckJob>)>,
     count: usize,
 }
 
 impl FairQueue {
     /// Adds a check. Returns `false` if the queue is full.
-    fn push(&mut self, job: Job) -> bool {
+    fn push(&mut self, job: LoginCheckJob) -> bool {
         if self.count >= QUEUE_MAX {
-            self.remove_unwanted();
+            self.remove_cancelled();
         }
         if self.count >= QUEUE_MAX {
             return false;
@@ -58,13 +58,13 @@ impl FairQueue {
     }
 
     /// Removes the checks of connections that have ended.
-    fn remove_unwanted(&mut self) {
+    fn remove_cancelled(&mut self) {
         self.addresses.iter_mut().for_each(|(_, jobs)| jobs.retain(|job| job.is_wanted.strong_count() > 0));
         self.addresses.retain(|(_, jobs)| !jobs.is_empty());
         self.count = self.addresses.iter().map(|(_, jobs)| jobs.len()).sum();
     }
 
-    fn pop(&mut self) -> Option<Job> {
+    fn pop(&mut self) -> Option<LoginCheckJob> {
         let (address, mut jobs) = self.addresses.pop_front()?;
         let job = jobs.pop_front();
         self.count -= usize::from(job.is_some());
@@ -84,8 +84,8 @@ fn network_of(address: IpAddr) -> IpAddr {
 }
 
 impl WorkerPool {
-    /// Queues a check. Returns `false` if too many wait already; the check does not run then.
-    pub fn start(&self, job: Job) -> bool {
+    /// Queues a login check. Returns `false`, and does not run the check, if the queue is full.
+    pub fn submit(&self, job: LoginCheckJob) -> bool {
         let shared = self.0.lock().get_or_insert_with(start_threads).clone();
         let is_queued = shared.queue.lock().push(job);
         shared.job_added.notify_one();
@@ -99,8 +99,9 @@ fn start_threads() -> Arc<Shared> {
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2));
     for number in 0..threads {
         let shared = shared.clone();
-        let spawned =
-            std::thread::Builder::new().name(format!("passwords-{number}")).spawn(move || work(&shared));
+        let spawned = std::thread::Builder::new()
+            .name(format!("passwords-{number}"))
+            .spawn(move || run_worker(&shared));
         if let Err(error) = spawned {
             tracing::error!(%error, "a thread that compares passwords cannot start");
         }
@@ -108,18 +109,18 @@ fn start_threads() -> Arc<Shared> {
     shared
 }
 
-fn work(shared: &Shared) {
-    background::enter();
+fn run_worker(shared: &Shared) {
+    background::lower_thread_priority();
     let mut queue = shared.queue.lock();
     loop {
         let Some(job) = queue.pop() else {
             shared.job_added.wait(&mut queue);
-            background::woke_up();
+            background::record_wake_up();
             continue;
         };
         if job.is_wanted.strong_count() > 0 {
             MutexGuard::unlocked(&mut queue, || {
-                background::give_way();
+                background::yield_if_busy();
                 (job.run)();
             });
         }
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn addresses_take_turns_and_ended_connections_take_no_space() {
         let open = Arc::new(());
-        let job = |address: &str, connection: &Arc<()>| Job {
+        let job = |address: &str, connection: &Arc<()>| LoginCheckJob {
             address: address.parse().expect("an address"),
             is_wanted: Arc::downgrade(connection),
             run: Box::new(|| {}),

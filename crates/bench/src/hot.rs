@@ -7,8 +7,8 @@ use std::sync::Arc;
 use broker::access::AllowAll;
 use broker::routes::{Change, Destination, Interest};
 use broker::{
-    Cause, ConnId, ConnInfo, Effects, Event, Extent, Input, InterestChange, Settings, Shard, ShardConfig,
-    Stamp, Ticket, Wait, Zone,
+    Completion, ConnId, ConnInfo, ConnectionEndCause, Effects, Event, InterestChange, PacketInput,
+    RouteSyncScope, Settings, Shard, ShardConfig, Stamp, Ticket, Zone,
 };
 use mqtt::packet::Packet;
 use mqtt::session::OutputBuffer;
@@ -117,7 +117,7 @@ impl Effects for MemoryEffects {
         &mut self.outs[at]
     }
 
-    fn close(&mut self, conn: ConnId, cause: Cause) {
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         panic!("connection {conn:?} is ended: {cause:?}");
     }
 
@@ -132,25 +132,25 @@ impl Effects for MemoryEffects {
 
     fn interest_changed(&mut self, _: InterestChange<'_>) {}
 
-    fn routes(&mut self, _: Extent, _: Ticket) -> Wait {
-        Wait::Over
+    fn await_route_sync(&mut self, _: RouteSyncScope, _: Ticket) -> Completion {
+        Completion::Over
     }
 
     fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
 
-    fn ask_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
+    fn request_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
 
-    fn give_back(&mut self, _: &str, _: Ticket) {}
+    fn release_exclusive(&mut self, _: &str, _: Ticket) {}
 
-    fn stamp(&mut self) -> Stamp {
+    fn next_stamp(&mut self) -> Stamp {
         self.stamps += 1;
         Stamp { time: self.stamps, node: 1 }
     }
 
     fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
 
-    fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Wait, Option<Stamp>) {
-        (Wait::Over, None)
+    fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
+        (Completion::Over, None)
     }
 
     fn retained_stamp(&self, _: &str) -> Option<Stamp> {
@@ -159,11 +159,15 @@ impl Effects for MemoryEffects {
 
     fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}
 
-    fn retained(&mut self, _: &mut broker::retained::Search<'_>, _: &mut Vec<Message>) -> bool {
+    fn search_retained(
+        &mut self,
+        _: &mut broker::retained::RetainedSearch<'_>,
+        _: &mut Vec<Message>,
+    ) -> bool {
         false
     }
 
-    fn event(&mut self, _: Event<'_>) {}
+    fn report_event(&mut self, _: Event<'_>) {}
 }
 
 struct Node {
@@ -214,7 +218,7 @@ impl Node {
             client_id: id.to_owned(),
             assigned: false,
             peer: SocketAddr::from(([127, 0, 0, 1], 5000)),
-            listener: broker::Endpoint::named("mqtt:tcp:external"),
+            listener: broker::Endpoint::from_listener_id("mqtt:tcp:external"),
             zone: Arc::new(zone),
             grant: None,
             proof: None,
@@ -235,8 +239,8 @@ fn process_bytes(node: &mut Node, conn: ConnId, bytes: &[u8]) {
 fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
     while let Ok(Some(frame)) = mqtt::frame(bytes, 1 << 20) {
         let Ok(packet) = Packet::decode(Version::V311, &frame) else { panic!("the packet is valid") };
-        let input = Input { bytes, packet: frame.length };
-        let used = node.shard.packets(conn, packet, input, Now(1000), &mut node.effects);
+        let input = PacketInput { bytes, packet: frame.length };
+        let used = node.shard.handle_packets(conn, packet, input, Now(1000), &mut node.effects);
         bytes = &bytes[frame.length + used..];
     }
 }
@@ -244,7 +248,7 @@ fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
 /// Processes a frame of another node. callgrind counts this function.
 #[inline(never)]
 fn process_frame(node: &mut Node, frame: &[u8]) {
-    node.shard.forwarded(Destination::peer(0), frame, &mut node.effects);
+    node.shard.receive_forwarded(Destination::peer(0), frame, &mut node.effects);
 }
 
 /// The clients and nodes of a case.
@@ -368,7 +372,7 @@ impl Cluster {
             while let Some(conn) = node.effects.touched.pop() {
                 node.effects.is_touched[conn as usize] = false;
                 let out = &mut node.effects.outs[conn as usize];
-                let Some(bytes) = out.single_piece() else { panic!("small packets are in one piece") };
+                let Some(bytes) = out.as_contiguous_slice() else { panic!("small packets are in one piece") };
                 let mut reply = self.spare.pop().unwrap_or_default();
                 reply.clear();
                 self.delivered += answer(bytes, &mut reply);

@@ -1,4 +1,4 @@
-//! A client as its home shard knows it: the part that outlives its connections, and its state between two of them.
+//! A client in its home shard: the data that outlives its connections, and its connection or handoff state.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::{QueueLimit, Zone};
-use mqtt::session::{Inflight, Session};
+use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
-use crate::access::{AclCache, Grant, Subject, Verdicts};
+use crate::access::{AclCache, AclSubject, Grant, UniformVerdicts};
 use crate::counts::Counts;
 use crate::endpoint::{Endpoint, Protocol};
 use crate::mailbox::{Mailbox, QueuedMessage};
@@ -20,37 +20,37 @@ use crate::targets::RouteCache;
 use crate::timers;
 use crate::will::Will;
 
-/// Names a connection of a shard's driver. Numbers are small and may be used again after
-/// [`crate::Effects::close`] or [`crate::Shard::closed`].
+/// Identifies a connection of a shard's driver. The numbers are small, and may be reused after [`crate::Effects::close`] or
+/// [`crate::Shard::on_connection_closed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);
 
 /// A client id and everything that belongs to it.
 pub(crate) struct Client {
     pub(crate) id: Arc<str>,
-    /// The claim of the client id for this node.
+    /// Timestamp of this node's ownership claim for the client id.
     pub(crate) stamp: Stamp,
     pub(crate) zone: Arc<Zone>,
     pub(crate) state: State,
-    pub(crate) info: Info,
+    pub(crate) info: LatestConnection,
     /// Seconds that the session outlives its connection; [`NEVER`]: it does not expire.
     pub(crate) expiry: u32,
     pub(crate) will: Option<Box<Will>>,
-    pub(crate) names: Option<Box<Names>>,
+    pub(crate) names: Option<Box<LoginAttributes>>,
     pub(crate) subscriptions: Option<Set<Subscription>>,
     pub(crate) mailbox: Mailbox,
     pub(crate) publisher: Option<Box<PublisherCache>>,
-    pub(crate) verdicts: Verdicts,
+    pub(crate) verdicts: UniformVerdicts,
     pub(crate) acl_cache: Option<Box<AclCache>>,
-    /// Present while another node may still have messages for the session.
-    pub(crate) arriving: Option<Box<Arriving>>,
-    /// Serial number of its last connection that was accepted; 0: none on this shard yet.
+    /// Set during a handoff to this node, while the old node may still have messages for the session.
+    pub(crate) arriving: Option<Box<ArrivingSession>>,
+    /// Serial number of the client's last accepted connection; 0 if it has had none on this shard.
     pub(crate) serial: u64,
-    /// The session is in the session log, or belongs there.
+    /// True if the session is in the local session log on disk, or has to be written to it.
     pub(crate) is_stored: bool,
     /// The session is on a quorum of disks, and attached to this connection: see [`crate::replicated`].
     pub(crate) is_replicated: bool,
-    /// The session log may have to be told of it.
+    /// True if the session may have changes that are not in the session log yet.
     pub(crate) has_changed: bool,
     /// The earliest time for which a timer is set; [`timers::NEVER`]: none.
     pub(crate) armed: Now,
@@ -58,7 +58,7 @@ pub(crate) struct Client {
 
 /// Facts about a client's latest connection, for operators.
 #[derive(Clone, Debug)]
-pub(crate) struct Info {
+pub(crate) struct LatestConnection {
     pub(crate) version: Version,
     pub(crate) is_bridge: bool,
     pub(crate) peer: Address,
@@ -72,21 +72,21 @@ pub(crate) struct Info {
     /// 0: the client is connected, or never was.
     pub(crate) disconnected_at: u64,
     pub(crate) counts: Counts,
-    /// CONNACK, SUBACK, UNSUBACK, PINGRESP and DISCONNECT packets sent. Not among the counts, where it would take 8 bytes.
+    /// Number of CONNACK, SUBACK, UNSUBACK, PINGRESP and DISCONNECT packets sent. In `Counts` it would take 8 bytes.
     pub(crate) answers: u32,
 }
 
-/// Names that many clients do not have.
+/// The user name, mountpoint and grant of a client. They are boxed separately, as many clients have none of them.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Names {
+pub(crate) struct LoginAttributes {
     pub(crate) username: Option<Box<str>>,
     /// The mountpoint for this client.
     pub(crate) mount: Option<Box<str>>,
-    /// Facts from its login.
+    /// Permissions and attributes from the client's authentication.
     pub(crate) grant: Option<Arc<Grant>>,
 }
 
-/// An address and a port in 20 bytes, where [`SocketAddr`] takes 32: without the scope of IPv6.
+/// An IP address and a port in 20 bytes. [`SocketAddr`] takes 32, as it also has the IPv6 scope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address {
     ip: IpAddr,
@@ -111,71 +111,71 @@ pub(crate) const NEVER: u32 = u32::MAX;
 /// Data that a publishing client needs for each message.
 #[derive(Debug)]
 pub(crate) struct PublisherCache {
-    /// The client id, readable while the shard is borrowed for the message.
+    /// A copy of the client id that can be read while the shard is borrowed to publish a message.
     pub(crate) client_id: Arc<str>,
     pub(crate) routes: RouteCache,
 }
 
-/// The state of a client between two connections.
+/// The state of a client: connected, disconnected, or waiting for its session to move.
 pub(crate) enum State {
     Connected {
         conn: ConnId,
         session: Box<Session>,
     },
     /// The session is being fetched from a peer: its client has connected, or the peer has offered it.
-    Fetching(Box<Fetching>),
+    Fetching(Box<FetchingSession>),
     /// Not connected; the session is kept.
-    Disconnected(Box<Disconnected>),
-    /// A peer has the session now. Messages that still come here will follow it.
-    Leaving(Box<Leaving>),
-    /// Connected; the Raft log is asked for the session.
-    Attaching(Box<Attaching>),
+    Disconnected(Box<DisconnectedSession>),
+    /// The session was handed off to a peer. Messages that still arrive here are sent on to that peer.
+    Leaving(Box<LeavingSession>),
+    /// The client has connected, and waits for its session from the Raft log.
+    Attaching(Box<AttachingSession>),
     /// The session moves into the Raft log.
-    Adopting(Box<Adopting>),
+    Adopting(Box<AdoptingSession>),
 }
 
-/// A connection that waits for the Raft log.
-pub(crate) struct Attaching {
-    /// `None` if the client has closed it.
+/// State of a connection that waits for its replicated session from the Raft log.
+pub(crate) struct AttachingSession {
+    /// The connection that waits for the session; `None` if the client has closed the connection.
     pub(crate) waiting: Option<WaitingConn>,
     /// Identifies the last request to the Raft log.
     pub(crate) serial: u64,
     pub(crate) since: Now,
-    /// The most messages that the connection will have in flight.
+    /// Maximum number of inflight messages of the connection.
     pub(crate) window: u16,
-    pub(crate) probe: crate::replicated::request::Probe,
-    pub(crate) restriction: crate::ownership::Restriction,
+    pub(crate) probe: crate::replicated::request::SessionProbe,
+    pub(crate) restriction: crate::ownership::TakeoverRestriction,
 }
 
-/// A session in transit into the Raft log.
+/// State of a session that is moving from memory into the Raft log.
 #[derive(Default)]
-pub(crate) struct Adopting {
-    /// Identifies this attempt.
+pub(crate) struct AdoptingSession {
+    /// Identifies this attempt to move the session into the Raft log.
     pub(crate) serial: u64,
-    pub(crate) kept: Disconnected,
+    pub(crate) kept: DisconnectedSession,
     pub(crate) done_at: Option<Now>,
-    /// A connection, and another node, that wait for the session.
+    /// A new connection that waits for the session. `asked` is the request of another node that also waits.
     pub(crate) waiting: Option<WaitingConn>,
     pub(crate) asked: Option<SessionRequest>,
 }
 
-/// A session that another node was asked for.
-pub(crate) struct Fetching {
+/// State of a session that this node has requested from another node.
+pub(crate) struct FetchingSession {
     pub(crate) from: Destination,
     pub(crate) request: u64,
-    /// The claim with which the session was asked for. The client may have connected again since, with a newer claim.
+    /// Timestamp of the ownership claim in the request. The client may have reconnected since, with a newer claim.
     pub(crate) stamp: Stamp,
-    /// The session was asked to end, not to come.
+    /// True if the other node was asked to discard the session instead of sending it.
     pub(crate) discard: bool,
-    /// The connection that waits, unless the client has closed it.
+    /// The connection that waits for the session; `None` if the client has closed the connection.
     pub(crate) waiting: Option<WaitingConn>,
     pub(crate) give_up_at: Now,
-    /// Another node that asks for the session as soon as it is here.
+    /// The request of another node for the session. It is served as soon as the session has arrived.
     pub(crate) next: Option<SessionRequest>,
-    /// The claim of the node that was asked first.
+    /// Timestamp of the ownership claim of the node that was asked first.
     pub(crate) old_stamp: Stamp,
-    /// The timers of a session that its node has offered. They go on here.
-    pub(crate) offered: Option<Disconnected>,
+    /// The expiry and will timers of a session that its old node has offered. The timers continue on this node.
+    pub(crate) offered: Option<DisconnectedSession>,
 }
 
 /// The request of another node for a session.
@@ -183,15 +183,15 @@ pub(crate) struct Fetching {
 pub(crate) struct SessionRequest {
     pub(crate) from: Destination,
     pub(crate) request: u64,
-    /// The session shall end, not move.
+    /// True if the session must be discarded instead of handed off.
     pub(crate) discard: bool,
     pub(crate) stamp: Stamp,
 }
 
 impl SessionRequest {
-    /// Puts the request in place of the next one, unless that has the newer claim. Returns the one that gets nothing.
-    /// A request may come twice, after an interruption of the link.
-    pub(crate) fn replace(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
+    /// Stores this request in `next`, unless the request there has the newer claim. Returns the request that loses. A
+    /// request may arrive twice after an interruption of the link.
+    pub(crate) fn store_if_newer(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
         if next.is_some_and(|known| known.stamp > self.stamp) {
             return Some(self);
         }
@@ -201,35 +201,35 @@ impl SessionRequest {
 
 /// A session without a connection.
 #[derive(Default)]
-pub(crate) struct Disconnected {
-    pub(crate) inflight: Inflight,
+pub(crate) struct DisconnectedSession {
+    pub(crate) inflight: InflightState,
     /// When the session expires.
     pub(crate) ends_at: Option<Now>,
     /// When the will is published.
     pub(crate) will_at: Option<Now>,
 }
 
-impl Disconnected {
+impl DisconnectedSession {
     /// The session of a client that disconnects now.
-    pub(crate) fn since(now: Now, expiry_secs: u32, will: Option<&Will>) -> Disconnected {
+    pub(crate) fn starting_at(now: Now, expiry_secs: u32, will: Option<&Will>) -> DisconnectedSession {
         let in_secs = |secs: u32| now.plus(u64::from(secs) * 1000);
-        Disconnected {
-            inflight: Inflight::default(),
+        DisconnectedSession {
+            inflight: InflightState::default(),
             ends_at: (expiry_secs != NEVER).then(|| in_secs(expiry_secs)),
             will_at: will.map(|will| in_secs(will.delay.min(expiry_secs))),
         }
     }
 }
 
-/// A session that was given to another node.
-pub(crate) struct Leaving {
+/// State of a session that was handed off to another node.
+pub(crate) struct LeavingSession {
     pub(crate) to: Destination,
     pub(crate) request: u64,
-    /// The claim with which the peer asked.
+    /// Timestamp of the ownership claim in the peer's request.
     pub(crate) stamp: Stamp,
-    /// Kept like the mailbox, in case the peer dies before the session has settled there.
-    pub(crate) kept: Disconnected,
-    /// Messages that came since.
+    /// The session state is kept, like the mailbox, in case the peer dies before the handoff is complete.
+    pub(crate) kept: DisconnectedSession,
+    /// Messages that have arrived since the session was sent to the peer.
     pub(crate) late: VecDeque<QueuedMessage>,
     pub(crate) step: LeavingStep,
     /// A new connection of the client to this node, which waits until the session has left.
@@ -248,33 +248,39 @@ pub(crate) enum LeavingStep {
 /// Progress of a handoff, seen from the new node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArrivingStep {
-    /// Only of a merge: the client has a session here, and the older one was asked for.
+    /// Only in a merge: the client has a session here, and its older session was requested from another node.
     Asked,
     /// The session is here; some nodes do not know its routes yet.
     TakenIn,
-    /// The old node was told that all nodes know them.
+    /// The old node was told that all nodes know the new routes of the session.
     Settled,
 }
 
-/// A session for which another node may still have messages.
-pub(crate) struct Arriving {
+/// State of a session that was handed off to this node, while the old node may still have messages for it.
+pub(crate) struct ArrivingSession {
     pub(crate) from: Destination,
     pub(crate) request: u64,
-    /// Messages that have to wait for those of the other node.
+    /// New messages that are held back until the older messages from the old node have arrived.
     pub(crate) held: VecDeque<QueuedMessage>,
-    /// The client has changed its subscriptions since.
+    /// True if the client has changed its subscriptions since the session arrived.
     pub(crate) resubscribed: bool,
     pub(crate) give_up_at: Now,
     pub(crate) step: ArrivingStep,
-    /// The client had a session here already. It keeps its subscriptions and takes only messages from the other one.
+    /// True if the client already had a session here. That session keeps its subscriptions, and takes only the older one's
+    /// messages.
     pub(crate) is_merge: bool,
-    /// Another node that asks for the session as soon as it is complete.
+    /// The request of another node for the session. It is served as soon as this handoff is complete.
     pub(crate) next: Option<SessionRequest>,
 }
 
-impl Arriving {
-    pub(crate) fn new(from: Destination, request: u64, step: ArrivingStep, give_up_at: Now) -> Arriving {
-        Arriving {
+impl ArrivingSession {
+    pub(crate) fn new(
+        from: Destination,
+        request: u64,
+        step: ArrivingStep,
+        give_up_at: Now,
+    ) -> ArrivingSession {
+        ArrivingSession {
             from,
             request,
             held: VecDeque::new(),
@@ -288,7 +294,7 @@ impl Arriving {
 }
 
 impl Client {
-    /// A client without a past on this node. It shares `id` with its claim.
+    /// Creates a client that has no earlier state on this node. The string `id` is shared with the ownership claim.
     pub(crate) fn new(
         id: Arc<str>,
         pending: &PendingConn,
@@ -297,10 +303,16 @@ impl Client {
         epoch: Epoch,
     ) -> Client {
         let zone = Arc::clone(&pending.info.zone);
-        Client::bare(id, stamp, zone, state, pending.info(epoch))
+        Client::from_parts(id, stamp, zone, state, pending.latest_connection(epoch))
     }
 
-    pub(crate) fn bare(id: Arc<str>, stamp: Stamp, zone: Arc<Zone>, state: State, info: Info) -> Client {
+    pub(crate) fn from_parts(
+        id: Arc<str>,
+        stamp: Stamp,
+        zone: Arc<Zone>,
+        state: State,
+        info: LatestConnection,
+    ) -> Client {
         Client {
             id,
             stamp,
@@ -313,7 +325,7 @@ impl Client {
             subscriptions: None,
             mailbox: Mailbox::default(),
             publisher: None,
-            verdicts: Verdicts::default(),
+            verdicts: UniformVerdicts::default(),
             acl_cache: None,
             arriving: None,
             serial: 0,
@@ -324,8 +336,8 @@ impl Client {
         }
     }
 
-    /// Counts a packet sent that belongs to no message.
-    pub(crate) fn count_answer(&mut self) {
+    /// Counts a sent control packet that is not part of a message flow, such as SUBACK or PINGRESP.
+    pub(crate) fn count_control_packet(&mut self) {
         self.info.answers = self.info.answers.saturating_add(1);
     }
 
@@ -333,7 +345,7 @@ impl Client {
         matches!(self.state, State::Connected { .. })
     }
 
-    /// The protocol of its latest connection.
+    /// The protocol of the client's latest connection.
     pub(crate) fn protocol(&self) -> Protocol {
         Protocol::new(self.info.version.level(), self.info.listener.gateway)
     }
@@ -348,12 +360,12 @@ impl Client {
         self.expiry > 0 && !self.is_replicated
     }
 
-    /// False while the session is in transit from or to another node: lists leave it out.
+    /// False while the session is in transit from or to another node. Client lists then omit the client.
     pub(crate) fn is_here(&self) -> bool {
         matches!(self.state, State::Connected { .. } | State::Disconnected(_))
     }
 
-    /// Its client id, or [`Grant::acts_as`].
+    /// The client id for the ACL and for messages: [`Grant::acts_as`] if it is set, otherwise the real client id.
     pub(crate) fn acting_id(&self) -> &Arc<str> {
         self.names.as_ref().and_then(|names| names.grant.as_ref()?.acts_as.as_ref()).unwrap_or(&self.id)
     }
@@ -362,19 +374,19 @@ impl Client {
         self.names.as_ref()?.username.as_deref()
     }
 
-    /// The mountpoint before each of its topics; mostly empty.
-    pub(crate) fn mount(&self) -> &str {
+    /// The mountpoint that is put before each topic of the client; usually empty.
+    pub(crate) fn mountpoint(&self) -> &str {
         self.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default()
     }
 
     /// A topic or filter without the mountpoint.
-    pub(crate) fn unmounted<'a>(&self, topic: &'a str) -> &'a str {
-        topic.strip_prefix(self.mount()).unwrap_or(topic)
+    pub(crate) fn strip_mountpoint<'a>(&self, topic: &'a str) -> &'a str {
+        topic.strip_prefix(self.mountpoint()).unwrap_or(topic)
     }
 
-    /// The client as access rules see it.
-    pub(crate) fn subject(&self) -> Subject<'_> {
-        Subject {
+    /// Returns the attributes of the client that ACL rules can test.
+    pub(crate) fn subject(&self) -> AclSubject<'_> {
+        AclSubject {
             client_id: self.acting_id(),
             username: self.username(),
             peer: self.info.peer.into(),
@@ -392,13 +404,13 @@ impl Client {
         self.subscriptions.as_ref()?.find(key).copied()
     }
 
-    /// Numbers of the shared groups that it is a member of.
+    /// The ids of the shared groups that the client is a member of.
     pub(crate) fn groups(&self) -> Vec<u32> {
         self.subscriptions().iter().filter_map(|s| s.group()).collect()
     }
 
-    /// The connection that waits for the session. `None`: none can wait, as the session is here.
-    pub(crate) fn waiting_mut(&mut self) -> Option<&mut Option<WaitingConn>> {
+    /// The place for a connection that waits for the session. `None` if the session is here, so that no connection can wait.
+    pub(crate) fn waiting_conn_mut(&mut self) -> Option<&mut Option<WaitingConn>> {
         match &mut self.state {
             State::Fetching(fetching) => Some(&mut fetching.waiting),
             State::Leaving(leaving) => Some(&mut leaving.next),
@@ -408,16 +420,16 @@ impl Client {
         }
     }
 
-    /// Messages of its plain subscriptions that may be delivered again, in order.
-    pub(crate) fn plain_messages(&self) -> Vec<QueuedMessage> {
+    /// The client's queued and unacknowledged messages from non-shared subscriptions that may be delivered again, in order.
+    pub(crate) fn non_shared_messages(&self) -> Vec<QueuedMessage> {
         let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
-        let window = inflight.into_iter().flat_map(unacknowledged);
+        let window = inflight.into_iter().flat_map(unacknowledged_messages);
         window.chain(self.mailbox.iter().cloned()).filter(|queued| queued.group == 0).collect()
     }
 
-    /// Bytes of the messages that are kept for it.
+    /// Total bytes of the queued and inflight messages of the client.
     pub(crate) fn kept_bytes(&self) -> usize {
-        let bytes = |inflight: &Inflight| inflight.messages().map(|m| m.as_bytes().len()).sum::<usize>();
+        let bytes = |inflight: &InflightState| inflight.messages().map(|m| m.as_bytes().len()).sum::<usize>();
         let window = match &self.state {
             State::Connected { session, .. } => session.inflight_bytes(),
             State::Disconnected(kept) => bytes(&kept.inflight),
@@ -430,23 +442,24 @@ impl Client {
         self.mailbox.bytes() + replays + window
     }
 
-    /// More messages wait for it than its zone allows. The mailbox of a replicated session is only a view of its queue in the Raft log,
-    /// which it gets at once when it returns.
+    /// True if more messages are queued for the client than its zone allows. A replicated session is exempt: its mailbox is
+    /// only a view of its queue in the Raft log, and is filled at once when the client reconnects.
     pub(crate) fn is_overfull(&self) -> bool {
         let QueueLimit { messages, bytes } = self.zone.force_shutdown_policy;
-        let is_above = messages.is_some_and(|max| self.mailbox.len() - self.mailbox.followers().0 > max)
-            || bytes.is_some_and(|max| self.mailbox.bytes() - self.mailbox.followers().1 > max);
+        let is_above = messages
+            .is_some_and(|max| self.mailbox.len() - self.mailbox.queued_behind_wills().0 > max)
+            || bytes.is_some_and(|max| self.mailbox.bytes() - self.mailbox.queued_behind_wills().1 > max);
         is_above && !self.is_replicated
     }
 
-    /// When something of it becomes due.
+    /// The earliest time at which a timer of the client is due.
     pub(crate) fn wake_at(&self) -> Option<Now> {
         // A session in transit to or from another node may be overfull until it has arrived.
         if self.is_here() && self.is_overfull() {
             return Some(Now(0));
         }
         let state = match &self.state {
-            State::Connected { session, .. } => session.wake_at(),
+            State::Connected { session, .. } => session.next_deadline(),
             State::Fetching(fetching) => Some(fetching.give_up_at),
             State::Attaching(_) => None,
             State::Adopting(adopting) => adopting.done_at,
@@ -461,7 +474,7 @@ impl Client {
 }
 
 /// The QoS 1 messages of a session's window, which may be delivered again.
-pub(crate) fn unacknowledged(inflight: &Inflight) -> impl Iterator<Item = QueuedMessage> {
+pub(crate) fn unacknowledged_messages(inflight: &InflightState) -> impl Iterator<Item = QueuedMessage> {
     inflight.messages_qos1().map(|(group, message)| {
         QueuedMessage::new(message.clone(), Options { qos: 1, ..Options::default() }, group)
     })

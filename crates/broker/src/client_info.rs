@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use crate::access::Grant;
 use crate::client::{Client, ConnId, State};
-use crate::counts::{DroppedOut, Messages};
+use crate::counts::{MessageCounts, OutgoingDropCounts};
 use crate::endpoint::Protocol;
 
-/// A client as lists show it. Instants are milliseconds since 1970. A maximum of 0 is no limit.
+/// A client as it appears in client lists. Times are milliseconds since 1970. A maximum of 0 means no limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientInfo {
     pub client_id: String,
     pub username: Option<String>,
     pub protocol: Protocol,
     pub peer: SocketAddr,
-    /// `mqtt:tcp:external`.
+    /// The listener id, such as `mqtt:tcp:external`.
     pub listener: String,
     pub zone: String,
     pub mountpoint: String,
-    /// Facts from its login.
+    /// Permissions and attributes from the client's authentication.
     pub grant: Option<Arc<Grant>>,
     pub is_bridge: bool,
     pub connected: bool,
@@ -27,7 +27,7 @@ pub struct ClientInfo {
     pub connected_at: u64,
     pub disconnected_at: Option<u64>,
     pub clean_start: bool,
-    /// Seconds.
+    /// The keep-alive interval in seconds.
     pub keepalive: u16,
     /// Seconds; `u32::MAX`: the session does not expire.
     pub expiry_interval: u32,
@@ -36,7 +36,7 @@ pub struct ClientInfo {
     pub inflight: usize,
     pub inflight_max: usize,
     pub mqueue_len: usize,
-    /// Of a connected client, only the messages in memory count.
+    /// Bytes in the message queue. For a connected client, only the messages in memory are counted.
     pub mqueue_bytes: u64,
     pub mqueue_max: usize,
     pub mqueue_dropped: u64,
@@ -44,17 +44,17 @@ pub struct ClientInfo {
     pub awaiting_rel_max: usize,
     pub packets_in: u64,
     pub packets_out: u64,
-    pub messages_in: Messages<u64>,
-    pub messages_out: Messages<DroppedOut>,
-    /// Its connection in this shard.
+    pub messages_in: MessageCounts<u64>,
+    pub messages_out: MessageCounts<OutgoingDropCounts>,
+    /// The client's connection in this shard, if it is connected.
     pub conn: Option<ConnId>,
 }
 
-/// A subscription as lists show it.
+/// A subscription as it appears in subscription lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionInfo {
     pub client_id: String,
-    /// As the client wrote it, with its mountpoint.
+    /// The topic filter as the client wrote it, with the client's mountpoint.
     pub filter: String,
     pub qos: u8,
 }
@@ -67,9 +67,9 @@ pub struct ClientIdentity<'a> {
     pub peer: SocketAddr,
 }
 
-/// The facts by which lists are filtered and sorted, without a copy. Instants are milliseconds since 1970.
+/// The borrowed attributes by which client lists are filtered and sorted. Times are milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientFacts<'a> {
+pub struct ClientListFields<'a> {
     pub identity: ClientIdentity<'a>,
     pub protocol: Protocol,
     pub zone: &'a str,
@@ -85,9 +85,9 @@ pub struct ClientFacts<'a> {
 }
 
 impl Client {
-    pub(crate) fn facts(&self) -> ClientFacts<'_> {
+    pub(crate) fn list_fields(&self) -> ClientListFields<'_> {
         let info = &self.info;
-        ClientFacts {
+        ClientListFields {
             identity: ClientIdentity { client_id: &self.id, ..self.identity() },
             protocol: self.protocol(),
             zone: &self.zone.name,
@@ -97,9 +97,9 @@ impl Client {
             connected_at: info.connected_at,
             disconnected_at: (!self.is_connected()).then_some(info.disconnected_at),
             subscriptions: self.subscriptions().len(),
-            mqueue_len: self.mailbox.waiting(),
+            mqueue_len: self.mailbox.total_queued(),
             mqueue_bytes: self.mailbox.bytes() as u64,
-            mqueue_dropped: self.mailbox.dropped(),
+            mqueue_dropped: self.mailbox.dropped_count(),
         }
     }
 
@@ -107,12 +107,12 @@ impl Client {
         ClientIdentity { client_id: self.acting_id(), username: self.username(), peer: self.info.peer.into() }
     }
 
-    /// The client as lists show it.
-    pub(crate) fn listed(&self) -> ClientInfo {
+    /// Returns the client as it appears in client lists.
+    pub(crate) fn to_client_info(&self) -> ClientInfo {
         let (info, zone) = (&self.info, &self.zone);
         let (inflight, inflight_max, awaiting_rel) = match &self.state {
             State::Connected { session, .. } => {
-                (session.inflight(), session.inflight_max().into(), session.awaiting_rel())
+                (session.inflight_count(), session.inflight_max().into(), session.awaiting_rel_count())
             }
             State::Disconnected(kept) => (kept.inflight.len(), zone.max_inflight.unwrap_or(0).into(), 0),
             _ => (0, zone.max_inflight.unwrap_or(0).into(), 0),
@@ -124,7 +124,7 @@ impl Client {
             peer: info.peer.into(),
             listener: info.listener.id.clone(),
             zone: zone.name.clone(),
-            mountpoint: self.mount().to_owned(),
+            mountpoint: self.mountpoint().to_owned(),
             grant: self.names.as_ref().and_then(|names| names.grant.clone()),
             is_bridge: info.is_bridge,
             connected: self.is_connected(),
@@ -138,10 +138,10 @@ impl Client {
             subscriptions_max: zone.max_subscriptions.unwrap_or(0),
             inflight,
             inflight_max,
-            mqueue_len: self.mailbox.waiting(),
+            mqueue_len: self.mailbox.total_queued(),
             mqueue_bytes: self.mailbox.bytes() as u64,
             mqueue_max: zone.max_mqueue_len.unwrap_or(0),
-            mqueue_dropped: self.mailbox.dropped(),
+            mqueue_dropped: self.mailbox.dropped_count(),
             awaiting_rel,
             awaiting_rel_max: zone.max_awaiting_rel.unwrap_or(0).into(),
             packets_in: info.counts.packets_in,

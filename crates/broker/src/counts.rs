@@ -4,7 +4,7 @@ use mqtt::QoS;
 
 use crate::drops::DropReason;
 
-/// The counts that every client has. QoS 0 has no count of its own: it is the rest.
+/// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) packets_in: u64,
@@ -13,7 +13,7 @@ pub(crate) struct Counts {
     rare: Option<Box<RareCounts>>,
 }
 
-/// The counts that many clients do not have.
+/// The counters that stay zero for many clients, and are allocated on first use.
 #[derive(Clone, Copy, Debug, Default)]
 struct RareCounts {
     in_qos1: u64,
@@ -21,116 +21,117 @@ struct RareCounts {
     in_dropped: u64,
     out_qos1: u64,
     out_qos2: u64,
-    out_dropped: DroppedOut,
+    out_dropped: OutgoingDropCounts,
     /// PUBREL and PUBCOMP packets sent.
     releases_out: u64,
 }
 
-/// Messages for a client that it did not get.
+/// Counts of the messages for a client that were dropped before delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DroppedOut {
-    /// All, with those of QoS 0 that a slow or absent client missed.
+pub struct OutgoingDropCounts {
+    /// All dropped messages, including QoS 0 messages that a slow or offline client missed.
     pub total: u64,
     pub expired: u64,
     pub queue_full: u64,
-    /// Larger than the client accepts.
+    /// Messages that were larger than the client accepts.
     pub too_large: u64,
 }
 
 /// Messages in one direction. `by_qos` has one count for each QoS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Messages<D> {
+pub struct MessageCounts<D> {
     pub by_qos: [u64; 3],
     pub dropped: D,
 }
 
-impl<D> Messages<D> {
+impl<D> MessageCounts<D> {
     pub fn total(&self) -> u64 {
         self.by_qos.iter().sum()
     }
 }
 
 impl Counts {
-    /// Only the CONNECT has come.
-    pub(crate) fn of_new_connection() -> Counts {
+    /// The counters of a connection that has received only its CONNECT packet.
+    pub(crate) fn for_new_connection() -> Counts {
         Counts { packets_in: 1, ..Counts::default() }
     }
 
     /// Counts messages from the client.
     #[inline]
-    pub(crate) fn received(&mut self, qos: QoS, count: u64) {
+    pub(crate) fn count_received(&mut self, qos: QoS, count: u64) {
         self.messages_in += count;
         match qos {
             QoS::AtMostOnce => {}
-            QoS::AtLeastOnce => self.rare().in_qos1 += count,
-            QoS::ExactlyOnce => self.rare().in_qos2 += count,
+            QoS::AtLeastOnce => self.rare_counts_mut().in_qos1 += count,
+            QoS::ExactlyOnce => self.rare_counts_mut().in_qos2 += count,
         }
     }
 
     /// Counts messages of QoS 0 that were sent to the client.
     #[inline]
-    pub(crate) fn sent_qos0(&mut self, count: u64) {
+    pub(crate) fn count_sent_qos0(&mut self, count: u64) {
         self.messages_out += count;
     }
 
     /// Counts a message that was sent to the client.
     #[inline(always)]
-    pub(crate) fn sent(&mut self, qos: u8) {
+    pub(crate) fn count_sent(&mut self, qos: u8) {
         self.messages_out += 1;
         match qos {
             0 => {}
-            1 => self.rare().out_qos1 += 1,
-            _ => self.rare().out_qos2 += 1,
+            1 => self.rare_counts_mut().out_qos1 += 1,
+            _ => self.rare_counts_mut().out_qos2 += 1,
         }
     }
 
-    /// Counts dropped messages from or for the client, if lists of clients show the reason.
+    /// Counts dropped messages from or for the client, but only for the reasons that client lists show.
     #[inline(always)]
-    pub(crate) fn dropped(&mut self, reason: DropReason, count: u64) {
+    pub(crate) fn count_dropped(&mut self, reason: DropReason, count: u64) {
         use DropReason::*;
         match reason {
             NotAuthorized | MemoryShort | Quota | InvalidTopic | Delayed => {
-                return self.rare().in_dropped += count;
+                return self.rare_counts_mut().in_dropped += count;
             }
-            Expired => self.rare().out_dropped.expired += count,
-            TooLarge => self.rare().out_dropped.too_large += count,
-            QueueFull => self.rare().out_dropped.queue_full += count,
+            Expired => self.rare_counts_mut().out_dropped.expired += count,
+            TooLarge => self.rare_counts_mut().out_dropped.too_large += count,
+            QueueFull => self.rare_counts_mut().out_dropped.queue_full += count,
             SlowReader | Offline | Rejected => {}
             _ => return,
         }
-        self.rare().out_dropped.total += count;
+        self.rare_counts_mut().out_dropped.total += count;
     }
 
     /// Counts a PUBREL or PUBCOMP packet that was sent.
-    pub(crate) fn released(&mut self) {
-        self.rare().releases_out += 1;
+    pub(crate) fn count_pubrel_or_pubcomp(&mut self) {
+        self.rare_counts_mut().releases_out += 1;
     }
 
     /// Messages from the client; `dropped`: those that were not accepted.
-    pub(crate) fn messages_in(&self) -> Messages<u64> {
-        let rare = self.rare_or_none();
+    pub(crate) fn messages_in(&self) -> MessageCounts<u64> {
+        let rare = self.rare_counts_or_zero();
         let qos0 = self.messages_in - rare.in_qos1 - rare.in_qos2;
-        Messages { by_qos: [qos0, rare.in_qos1, rare.in_qos2], dropped: rare.in_dropped }
+        MessageCounts { by_qos: [qos0, rare.in_qos1, rare.in_qos2], dropped: rare.in_dropped }
     }
 
     /// Messages sent to the client.
-    pub(crate) fn messages_out(&self) -> Messages<DroppedOut> {
-        let rare = self.rare_or_none();
+    pub(crate) fn messages_out(&self) -> MessageCounts<OutgoingDropCounts> {
+        let rare = self.rare_counts_or_zero();
         let qos0 = self.messages_out - rare.out_qos1 - rare.out_qos2;
-        Messages { by_qos: [qos0, rare.out_qos1, rare.out_qos2], dropped: rare.out_dropped }
+        MessageCounts { by_qos: [qos0, rare.out_qos1, rare.out_qos2], dropped: rare.out_dropped }
     }
 
-    /// Packets sent to the client for messages: each message of QoS 1 and 2 from it was answered.
+    /// Number of PUBLISH and acknowledgement packets sent to the client. Each received QoS 1 or 2 message counts as
+    /// answered.
     pub(crate) fn packets_out(&self) -> u64 {
-        let rare = self.rare_or_none();
+        let rare = self.rare_counts_or_zero();
         self.messages_out + rare.in_qos1 + rare.in_qos2 + rare.releases_out
     }
 
-    fn rare(&mut self) -> &mut RareCounts {
+    fn rare_counts_mut(&mut self) -> &mut RareCounts {
         self.rare.get_or_insert_default()
     }
 
-    fn rare_or_none(&self) -> RareCounts {
+    fn rare_counts_or_zero(&self) -> RareCounts {
         self.rare.as_deref().copied().unwrap_or_default()
     }
 }

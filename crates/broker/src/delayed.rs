@@ -4,7 +4,7 @@
 use cluster::Stamp;
 use mqtt::Epoch;
 
-/// The beginning of their topics.
+/// The topic prefix of delayed messages.
 const PREFIX: &str = "$delayed/";
 
 /// The longest delay in seconds. A greater number is a point in time in seconds since 1970, at most that far in the future.
@@ -19,7 +19,7 @@ pub fn key(due: Epoch, stamp: Stamp) -> Key {
 }
 
 /// Returns the time at which the message with that key is due.
-pub fn due(key: Key) -> Epoch {
+pub fn due_time(key: Key) -> Epoch {
     Epoch((key >> 64) as u64)
 }
 
@@ -29,18 +29,18 @@ pub(crate) fn is_delayed(topic: &str) -> bool {
 }
 
 /// The topic under which a delayed message is published.
-pub fn target(topic: &str) -> Option<&str> {
+pub fn target_topic(topic: &str) -> Option<&str> {
     Some(topic.strip_prefix(PREFIX)?.split_once('/')?.1)
 }
 
-/// True if the topic asks for a delay that cannot be given.
+/// True if the topic has the `$delayed/` prefix, but its delay or its target topic is invalid.
 pub fn is_malformed(topic: &str, now: Epoch) -> bool {
     is_delayed(topic) && parse(topic, now).is_none()
 }
 
 /// The topic and the time of a delayed message; `None` if the topic is malformed, or the time too far in the future.
 pub(crate) fn parse(topic: &str, now: Epoch) -> Option<(&str, Epoch)> {
-    let (seconds, topic) = (topic.strip_prefix(PREFIX)?.split_once('/')?.0, target(topic)?);
+    let (seconds, topic) = (topic.strip_prefix(PREFIX)?.split_once('/')?.0, target_topic(topic)?);
     let seconds: u64 = seconds.parse().ok()?;
     // A message can be delayed only once.
     if topic.is_empty() || is_delayed(topic) {

@@ -13,12 +13,13 @@ use crate::shrink::{Shrink, remove_and_shrink};
 use crate::split_table::SplitTable;
 use crate::timers::{self, Timers};
 
-/// No client has the connection.
+/// Marks a connection that belongs to no client.
 const NOBODY: u32 = u32::MAX;
 
 /// The clients of one shard.
 pub(crate) struct Directory {
-    /// Boxed, so that a free slot takes little memory. Pages would cost each message more instructions.
+    /// Each client is boxed, so that a free slot takes little memory. A paged table would cost more instructions per
+    /// message.
     clients: Slab<Box<Client>>,
     slot_end: u32,
     /// Slots by client id.
@@ -70,12 +71,12 @@ impl Directory {
         }
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the memory that is left over from a peak in the number of clients.
     pub(crate) fn shrink(&mut self) {
         self.clients.shrink();
         self.conns.truncate(self.conns.iter().rposition(|slot| *slot != NOBODY).map_or(0, |last| last + 1));
         self.conns.shrink();
-        self.tidy_timers();
+        self.prune_stale_timers();
         self.timers.shrink();
     }
 
@@ -89,7 +90,7 @@ impl Directory {
         self.clients.get_mut(slot as usize).map(Box::as_mut)
     }
 
-    /// No client has this slot or a higher one.
+    /// The exclusive upper bound of the slots in use.
     pub(crate) fn slot_end(&self) -> u32 {
         self.slot_end
     }
@@ -102,7 +103,7 @@ impl Directory {
         self.clients.len()
     }
 
-    /// All clients, in an order that only their history decides.
+    /// Iterates over all clients in a deterministic order, which depends only on earlier insertions and removals.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Client)> {
         self.clients.iter().map(|(slot, client)| (slot as u32, &**client))
     }
@@ -143,25 +144,25 @@ impl Directory {
         client
     }
 
-    /// Notes that a session may have changed. Only stored ones count.
+    /// Records that a session may have changed. Sessions that are not stored on disk are ignored.
     #[inline]
-    pub(crate) fn note_change(&mut self, slot: u32) {
+    pub(crate) fn mark_changed(&mut self, slot: u32) {
         if self.clients[slot as usize].is_stored {
-            self.note_stored_change(slot, false);
+            self.mark_stored_session_changed(slot, false);
         }
     }
 
-    /// The same for a change that has to be on disk before a client is answered.
+    /// Records a change of a stored session that has to be on disk before the client is answered.
     #[inline]
-    pub(crate) fn note_awaited_change(&mut self, slot: u32) {
+    pub(crate) fn mark_changed_awaiting_disk(&mut self, slot: u32) {
         if self.clients[slot as usize].is_stored {
-            self.note_stored_change(slot, true);
+            self.mark_stored_session_changed(slot, true);
         }
     }
 
     #[cold]
     #[inline(never)]
-    pub(crate) fn note_stored_change(&mut self, slot: u32, is_awaited: bool) {
+    pub(crate) fn mark_stored_session_changed(&mut self, slot: u32, is_awaited: bool) {
         self.awaited_changes += u64::from(is_awaited);
         if !std::mem::replace(&mut self.clients[slot as usize].has_changed, true) {
             self.changed.push(slot);
@@ -179,13 +180,13 @@ impl Directory {
         changed
     }
 
-    /// The slot of the client that has the connection, or that waits with it for its session.
+    /// The slot of the client that uses the connection, also while the connection still waits for its session.
     #[inline]
-    pub(crate) fn at(&self, conn: ConnId) -> Option<u32> {
+    pub(crate) fn slot_of_conn(&self, conn: ConnId) -> Option<u32> {
         self.conns.get(conn.0 as usize).copied().filter(|slot| *slot != NOBODY)
     }
 
-    /// Notes the client of a connection.
+    /// Records that the connection belongs to the client in `slot`.
     pub(crate) fn bind(&mut self, conn: ConnId, slot: u32) {
         let at = conn.0 as usize;
         if self.conns.len() <= at {
@@ -207,28 +208,30 @@ impl Directory {
     }
 
     /// The connection of a client, if it is still the one with this serial number.
-    pub(crate) fn still_connected(&self, slot: u32, serial: u64) -> Option<ConnId> {
+    pub(crate) fn conn_with_serial(&self, slot: u32, serial: u64) -> Option<ConnId> {
         let client = self.get(slot).filter(|client| client.serial == serial)?;
         if let State::Connected { conn, .. } = client.state { Some(conn) } else { None }
     }
 
-    /// Sets the timer of a client for whatever becomes due of it first.
-    pub(crate) fn arm(&mut self, slot: u32) {
+    /// Sets the timer of a client to its earliest deadline.
+    pub(crate) fn arm_timer(&mut self, slot: u32) {
         if let Some(client) = self.clients.get_mut(slot as usize) {
             self.timers.arm(slot, client.wake_at(), &mut client.armed);
         }
-        self.tidy_timers();
+        self.prune_stale_timers();
     }
 
     #[inline]
-    fn tidy_timers(&mut self) {
+    fn prune_stale_timers(&mut self) {
         let clients = &self.clients;
-        self.timers.tidy(clients.len(), |slot, at| clients.get(slot as usize).is_some_and(|c| c.armed == at));
+        self.timers.drop_outdated(clients.len(), |slot, at| {
+            clients.get(slot as usize).is_some_and(|c| c.armed == at)
+        });
     }
 
-    /// A client whose timer has fired; it has to be armed again.
-    pub(crate) fn due(&mut self, now: Now) -> Option<u32> {
-        while let Some((at, slot)) = self.timers.due(now) {
+    /// Returns the slot of a client whose timer has fired. The caller must arm the timer again.
+    pub(crate) fn pop_due_client(&mut self, now: Now) -> Option<u32> {
+        while let Some((at, slot)) = self.timers.pop_due(now) {
             let Some(client) = self.clients.get_mut(slot as usize) else { continue };
             if client.armed == at {
                 client.armed = timers::NEVER;

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use crate::stats::Stats;
 
-/// Clients that are remembered for each reason.
+/// Maximum number of clients that are tracked for each drop reason.
 const CLIENTS_MAX: usize = 8;
-/// Bytes of a client id that are remembered.
+/// Maximum number of bytes of a client id that are stored.
 const ID_BYTES_MAX: usize = 128;
 
-/// Declares the reasons. Each row has the counters of [`Stats`], the name of the alarm, and the words that follow "12 messages".
-/// A reason without an alarm has a word instead, and its last counter counts no other reason.
+/// Declares the drop reasons. Each row has the counters of [`Stats`], the alarm name, and the text that follows "12
+/// messages". A reason without an alarm has a short name instead, and its last counter is not shared with another reason.
 macro_rules! reasons {
     ($($reason:ident [$($counter:ident),*] = $alarm:literal $(as $word:literal)?, $text:literal;)*) => {
         /// The reason why a message was dropped or refused.
@@ -36,25 +36,26 @@ macro_rules! reasons {
                 match self { $(Self::$reason => { $(stats.$counter += count;)* })* }
             }
 
-            /// The messages of a reason without an alarm. [`Drops`] has those of the other reasons.
-            pub fn counted_in(self, stats: &Stats) -> Option<u64> {
+            /// The number of messages dropped for this reason, if it has no alarm. [`Drops`] counts the reasons that have an
+            /// alarm.
+            pub fn count_from_stats(self, stats: &Stats) -> Option<u64> {
                 let counts: &[u64] = match self { $(Self::$reason => &[$(stats.$counter),*],)* };
                 counts.last().copied().filter(|_| self.alarm().is_empty())
             }
 
-            /// Its name for programs, which is the last part of the name of its alarm.
-            pub fn word(self) -> &'static str {
+            /// The machine-readable name of the reason, which is the last part of its alarm name.
+            pub fn short_name(self) -> &'static str {
                 let name = match self { $(Self::$reason => concat!($alarm $(, $word)?),)* };
                 name.rsplit('/').next().unwrap_or_default()
             }
 
-            /// The name of its alarm; empty if it has none.
+            /// The name of the alarm for this reason; empty if there is none.
             #[inline]
             pub fn alarm(self) -> &'static str {
                 match self { $(Self::$reason => $alarm,)* }
             }
 
-            /// The fate of the messages and its cause, for operators.
+            /// A text for operators that says what happened to the messages, and why.
             pub fn text(self) -> &'static str {
                 match self { $(Self::$reason => $text,)* }
             }
@@ -84,7 +85,7 @@ reasons! {
         "of QoS 0 dropped, as a subscriber is not connected (mqueue_store_qos0)";
     Expired [delivery_dropped, delivery_dropped_expired] = "" as "expired", "dropped, as they have expired";
     Rejected [delivery_dropped, delivery_dropped_rejected] = "" as "rejected", "dropped, as a gateway or its client has rejected them";
-    // A node stands for the client, see `DropReason::names_nodes`.
+    // A node stands for the client, see `DropReason::is_counted_by_node`.
     NodeQueueFull [] = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
     NodeGone [] = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";
     // The client is the publisher.
@@ -123,14 +124,14 @@ reasons! {
 
 impl DropReason {
     /// True if the messages are counted by the name of the node for which they waited, and not by client.
-    pub fn names_nodes(self) -> bool {
+    pub fn is_counted_by_node(self) -> bool {
         matches!(self, DropReason::NodeQueueFull | DropReason::NodeGone)
     }
 }
 
 /// Dropped and refused messages by reason. Its size does not depend on the number of clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Drops(BTreeMap<DropReason, Tally>);
+pub struct Drops(BTreeMap<DropReason, DropTally>);
 
 impl Drops {
     /// Counts messages of a client or for it. An empty id stands for the node itself, or for an unknown client.
@@ -140,7 +141,7 @@ impl Drops {
         if count > 0 {
             let tally = self.0.entry(reason).or_default();
             tally.total += count;
-            tally.note(&client[..client.floor_char_boundary(ID_BYTES_MAX)], count);
+            tally.count_for_client(&client[..client.floor_char_boundary(ID_BYTES_MAX)], count);
         }
     }
 
@@ -150,48 +151,49 @@ impl Drops {
     }
 
     /// The reasons that have occurred.
-    pub fn iter(&self) -> impl Iterator<Item = (DropReason, &Tally)> {
+    pub fn iter(&self) -> impl Iterator<Item = (DropReason, &DropTally)> {
         self.0.iter().map(|(reason, tally)| (*reason, tally))
     }
 }
 
-/// The messages of one reason. The clients are chosen by the space-saving algorithm, so a client that has more than an eighth of the
-/// messages is among them.
+/// The drop counts for one reason, with the top clients. The space-saving algorithm chooses the clients, so a client that
+/// has more than an eighth of the dropped messages is always among them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct DropTally {
     total: u64,
-    clients: Vec<Entry>,
+    clients: Vec<ClientDropCount>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Entry {
+struct ClientDropCount {
     client: String,
-    /// Messages since the client has this entry.
+    /// Messages dropped since this client took over the entry.
     count: u64,
-    /// The same with those of the clients that had the entry before.
+    /// `count` plus the counts of the clients that had this entry before.
     weight: u64,
 }
 
-impl Tally {
-    /// The messages of all clients.
+impl DropTally {
+    /// The number of dropped messages of all clients.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// The clients with most messages, in descending order. A count may be too low if more than eight clients take part.
-    pub fn worst(&self) -> Vec<(&str, u64)> {
+    /// The clients with the most dropped messages, in descending order. A count may be too low if there are more than eight
+    /// clients.
+    pub fn top_clients(&self) -> Vec<(&str, u64)> {
         let mut all: Vec<_> = self.clients.iter().map(|entry| (&*entry.client, entry.count)).collect();
         all.sort_by_key(|(client, count)| (std::cmp::Reverse(*count), *client));
         all
     }
 
     /// Adds the counts of another part of the node, or of a later time.
-    pub fn merge(&mut self, other: &Tally) {
+    pub fn merge(&mut self, other: &DropTally) {
         self.total += other.total;
-        other.clients.iter().for_each(|entry| self.note(&entry.client, entry.count));
+        other.clients.iter().for_each(|entry| self.count_for_client(&entry.client, entry.count));
     }
 
-    fn note(&mut self, client: &str, count: u64) {
+    fn count_for_client(&mut self, client: &str, count: u64) {
         if client.is_empty() {
             return;
         }
@@ -201,7 +203,7 @@ impl Tally {
             return;
         }
         if self.clients.len() < CLIENTS_MAX {
-            self.clients.push(Entry::default());
+            self.clients.push(ClientDropCount::default());
         }
         if let Some(least) = self.clients.iter_mut().min_by_key(|entry| entry.weight) {
             client.clone_into(&mut least.client);
@@ -225,7 +227,7 @@ mod tests {
         node.merge(&shard);
         let (reason, tally) = node.iter().next().unwrap();
         assert_eq!((reason, tally.total()), (DropReason::QueueFull, 250_000));
-        assert_eq!((tally.worst()[0], tally.worst().len()), (("slow", 50_000), CLIENTS_MAX));
+        assert_eq!((tally.top_clients()[0], tally.top_clients().len()), (("slow", 50_000), CLIENTS_MAX));
     }
 
     #[test]
@@ -234,6 +236,6 @@ mod tests {
         drops.add(&"€".repeat(20_000), DropReason::Quota, 2);
         drops.add("", DropReason::Quota, 3);
         let (_, tally) = drops.iter().next().unwrap();
-        assert_eq!((tally.total(), tally.worst()), (5, vec![(&*"€".repeat(42), 2)]));
+        assert_eq!((tally.total(), tally.top_clients()), (5, vec![(&*"€".repeat(42), 2)]));
     }
 }

@@ -1,5 +1,5 @@
-//! The interface between a shard and its driver. The driver implements [`Effects`]. A shard calls it in the order in which
-//! things have to happen, once for each.
+//! The interface between a shard and its driver. The driver implements [`Effects`]. A shard calls it once for each effect,
+//! in the order in which the effects have to happen.
 
 use std::sync::Arc;
 
@@ -10,18 +10,19 @@ use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::client::ConnId;
 use crate::drops::DropReason;
-use crate::event::{Cause, Event, Interception, Profile};
+use crate::event::{ConnectionEndCause, Event, Interception, Profile};
 use crate::holders::HolderChange;
-use crate::retained::Search;
-use crate::review::Postponed;
+use crate::retained::RetainedSearch;
+use crate::review::PostponedMessage;
 use crate::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::routes::{Destination, GroupCount, Interest};
 
-/// Identifies a wait of a shard: a request to its driver, or an entry of [`crate::Tickets`]. The driver returns it with the answer.
+/// Identifies something that a shard waits for: a request to its driver, or an entry of [`crate::Tickets`]. The driver
+/// returns it with the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// The shortage of memory. Each level includes the measures of the levels before it.
+/// The level of memory pressure. Each level includes the measures of the levels before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     /// There is enough memory.
@@ -33,14 +34,14 @@ pub enum Pressure {
     Shed,
     /// Messages of QoS 1 and 2 and new subscriptions are refused.
     Refuse,
-    /// The driver ends the clients for which most bytes are kept.
+    /// The driver disconnects the clients for which the most bytes are buffered.
     Evict,
 }
 
-/// The time of an answer.
+/// Says whether the driver has completed a request at once, or will answer later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
-    /// Done already.
+pub enum Completion {
+    /// The request is already complete.
     Over,
     /// The driver will call back with the ticket.
     Later,
@@ -48,12 +49,12 @@ pub enum Wait {
 
 /// The destinations that have to know this shard's routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub enum RouteSyncScope {
     /// The other shards of this node: their `Interest` includes all changes made so far.
     Node,
     /// Also the shards of all peers that can be reached. The driver limits the wait.
     Cluster,
-    /// In addition, all frames that any of them had sent by then have arrived.
+    /// Like `Cluster`, and all frames that those shards had sent by then have arrived.
     Delivered,
 }
 
@@ -62,23 +63,23 @@ pub enum Extent {
 pub enum InterestChange<'a> {
     /// The first session of this shard has subscribed the filter.
     Add(&'a Arc<str>),
-    /// The last session has unsubscribed it.
+    /// The last session of this shard has unsubscribed from the filter.
     Remove(&'a Arc<str>),
     /// The shared filter `$share/<group>/<filter>` or `$queue/<filter>` has this many members here; 0: none.
     Members(&'a str, GroupCount),
-    /// Whether persistent sessions have subscribed this filter, plain or shared, with QoS 1 or 2: acknowledged messages wait for
-    /// them while this node is out of reach. For a plain filter it comes before [`InterestChange::Add`].
+    /// Says whether persistent sessions subscribe to this filter, plain or shared, with QoS 1 or 2. If so, peers keep
+    /// acknowledged messages while this node is unreachable. For a plain filter it comes before [`InterestChange::Add`].
     Persistent(&'a str, bool),
 }
 
 /// Packets that a client may send while an earlier answer is outstanding, as the shard keeps their answers in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passing {
+pub enum AllowedPackets {
     /// SUBSCRIBE.
     Subscriptions,
     /// PUBLISH, and acknowledgements of the broker's messages.
     Messages,
-    /// The same and PINGREQ, whose answer then overtakes the others.
+    /// Like `Messages`, plus PINGREQ. The PINGRESP then overtakes the other answers.
     MessagesAndPings,
 }
 
@@ -94,79 +95,84 @@ pub trait Effects {
     /// shard or the driver closes the connection.
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer;
 
-    /// Ends a connection once its output is sent. The shard has forgotten the connection and takes no more input from it. It may
-    /// be paused.
-    fn close(&mut self, conn: ConnId, cause: Cause);
+    /// Closes a connection, which may be paused, once its output is sent. The shard has forgotten the connection and takes
+    /// no more input from it.
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause);
 
     /// Stops reading from a connection until [`Effects::resume`].
     fn pause(&mut self, conn: ConnId);
 
-    /// Holds back all packets of a connection but those of one kind until [`Effects::resume`]: an answer is outstanding, and
-    /// the answers to later packets must not overtake it. A driver that does not hold them back lets answers overtake.
-    fn hold_back(&mut self, _conn: ConnId, _but: Passing) {}
+    /// Holds back all incoming packets of a connection, except one kind, until [`Effects::resume`]. An answer is
+    /// outstanding, and answers to later packets must not overtake it. With a driver that ignores this call, they may
+    /// overtake.
+    fn hold_back_input(&mut self, _conn: ConnId, _but: AllowedPackets) {}
 
-    /// Turns a hold with [`Passing::Messages`] into one with [`Passing::MessagesAndPings`].
+    /// Also lets PINGREQ pass while input is held back: [`AllowedPackets::Messages`] becomes
+    /// [`AllowedPackets::MessagesAndPings`].
     fn let_pings_pass(&mut self, _conn: ConnId) {}
 
     /// Keeps the output of a connection back until all destinations know the routes of this shard.
     fn hold_until_routed(&mut self, _conn: ConnId) {}
 
-    /// Keeps the output of a connection back until the next entry of [`crate::Shard::log_sessions`] is on disk.
+    /// Keeps the output of a connection back until the next entry of [`crate::Shard::take_session_changes`] is on disk.
     fn hold_until_stored(&mut self, _conn: ConnId) {}
 
     /// Reads from a connection again.
     fn resume(&mut self, conn: ConnId);
 
-    /// Whether the quota of a connection allows one more message. Called where [`crate::Zone::quota`] is set.
-    fn may_pass_on(&mut self, _conn: ConnId) -> bool {
+    /// Takes one message from the quota of a connection; false if the quota is used up. Called where [`crate::Zone::quota`]
+    /// is set.
+    fn try_consume_quota(&mut self, _conn: ConnId) -> bool {
         true
     }
 
-    /// Whether the driver reads from the connection. If not, the silence of the client does not count.
-    fn is_read(&self, _conn: ConnId, _now: Now) -> bool {
+    /// True if the driver reads from the connection. If it does not, the client's silence is no keep-alive timeout.
+    fn is_being_read(&self, _conn: ConnId, _now: Now) -> bool {
         true
     }
 
-    /// The node's shortage of memory.
+    /// The node's current level of memory pressure.
     fn pressure(&self) -> Pressure {
         Pressure::None
     }
 
     /// Whether messages of clients are accepted: no sibling shard is too far behind.
-    fn may_read(&self) -> bool {
+    fn accepts_client_messages(&self) -> bool {
         true
     }
 
-    /// Sends a frame to another destination, in order with all other frames of this shard to it. It comes in two pieces, so that the
-    /// payload need not be copied.
+    /// Sends a frame to another destination, in order with all other frames from this shard to that destination. The frame
+    /// is given in two pieces, so that the payload need not be copied.
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]);
 
-    /// The same for the frame that consists of `head` and a large message, which the driver may keep instead of a copy.
+    /// Like `forward`, for a frame of `head` and a large message. The driver may keep a reference to the message instead of
+    /// a copy.
     fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
         self.forward(destination, [head, message.as_bytes()]);
     }
 
     /// Reports messages that waited for a peer and are dropped.
-    fn dropped_for(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
+    fn report_dropped_for_peer(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
 
-    /// Passes a change to the [`crate::holders::Holders`] of this node, in order with [`Effects::interest_changed`].
+    /// Passes a change to this node's table of persistent subscribers ([`crate::holders::Holders`]), in order with
+    /// [`Effects::interest_changed`].
     fn holders_changed(&mut self, _change: HolderChange) {}
 
     /// Passes a change of this shard's subscriptions to the other destinations.
     fn interest_changed(&mut self, change: InterestChange<'_>);
 
-    /// Asks whether the destinations in `extent` know all changes made so far. If not yet, [`crate::Shard::routes_in`] is called with
-    /// the ticket.
-    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait;
+    /// Asks whether the destinations in `extent` know all route changes made so far. If they do not yet,
+    /// [`crate::Shard::on_routes_synced`] is called later with the ticket.
+    fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion;
 
-    /// Asks whether the entries of [`crate::Shard::log_sessions`] so far are on disk. If not yet, [`crate::Shard::routes_in`] is called
+    /// Asks whether the entries of [`crate::Shard::take_session_changes`] so far are on disk. If not yet, [`crate::Shard::routes_in`] is called
     /// with the ticket.
-    fn sessions_stored(&mut self, _ticket: Ticket) -> Wait {
-        Wait::Over
+    fn await_sessions_stored(&mut self, _ticket: Ticket) -> Completion {
+        Completion::Over
     }
 
     /// Whether the node takes a session or a will of this size that a peer offers.
-    fn takes_offer(&self, _bytes: u64) -> bool {
+    fn accepts_offer(&self, _bytes: u64) -> bool {
         true
     }
 
@@ -175,86 +181,95 @@ pub trait Effects {
 
     /// Asks for exclusive subscriptions of a client, see [`crate::exclusive`]. [`crate::Shard::exclusive_answered`] is called
     /// with the ticket.
-    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket);
+    fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket);
 
-    /// Releases a filter that was granted to the request with that ticket.
-    fn give_back(&mut self, filter: &str, ticket: Ticket);
+    /// Releases an exclusive subscription that was granted to the request with that ticket.
+    fn release_exclusive(&mut self, filter: &str, ticket: Ticket);
 
-    /// Returns a new stamp, later than all before.
-    fn stamp(&mut self) -> Stamp;
+    /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
+    fn next_stamp(&mut self) -> Stamp;
 
     /// Sends bytes to the home shard of a client id on a peer, for [`crate::Shard::receive_handoff`]. They arrive reliably and in
     /// order as long as the peer is up.
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]);
 
-    /// The same for the bytes of a whole session, which the driver may copy piece by piece.
-    fn send_session(&mut self, peer: Destination, client: &str, session: crate::Parcel) {
+    /// Like `send_handoff`, for the bytes of a whole session. The driver may copy them piece by piece.
+    fn send_session(&mut self, peer: Destination, client: &str, session: crate::ByteChain) {
         self.send_handoff(peer, client, &session.to_vec());
     }
 
-    /// Retains a message, or deletes the retained message of its topic if the payload is empty. If it has to reach the disk
-    /// first, [`crate::Shard::release`] is called with the ticket. A will has its stamp in `at`. Returns the stamp of the write;
-    /// `None`: the message is refused, or a later one is there.
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>);
+    /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
+    /// the disk first, [`crate::Shard::release_hold`] is called with the ticket. For a will, `at` is its timestamp. Returns
+    /// the timestamp of the write, or `None` if the message is refused or a later one is already retained.
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket)
+    -> (Completion, Option<Stamp>);
 
     /// The stamp of the last write or deletion of a retained topic.
     fn retained_stamp(&self, topic: &str) -> Option<Stamp>;
 
-    /// Subscribers here get a message now that a peer has retained with that stamp. The peer's write may come later. Until then
-    /// new subscriptions must not get an older message.
+    /// Reports that local subscribers now get a message that a peer has retained with that timestamp. The peer's write may
+    /// arrive later. Until then, new subscriptions must not get an older retained message.
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
     /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.
-    fn delay(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
+    fn store_delayed(
+        &mut self,
+        _message: &MessageRef<'_>,
+        _due: Epoch,
+        _stamp: Stamp,
+        _ticket: Ticket,
+    ) -> bool {
         false
     }
 
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
-    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool;
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool;
 
-    /// Asks the observers for the replacement of a topic or filter. The question has no effect, and may be repeated.
+    /// Asks the observers for the replacement of a topic or filter. The call has no side effect, and may be repeated.
     fn rewrite(&self, _original: Rewritable<'_>, _by: ClientNames<'_>) -> Rewritten {
         Ok(None)
     }
 
     /// The subscriptions that observers make for a client that has connected.
-    fn subscriptions(&self, _client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+    fn auto_subscriptions(&self, _client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
         Vec::new()
     }
 
-    /// True if a filter may have come from one of the two above, so that the ACL cannot judge it.
-    fn grants(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
+    /// True if the filter may come from a topic rewrite or a server-side subscription, so that the ACL cannot judge it.
+    fn is_server_made_filter(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
         false
     }
 
-    /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, except
-    /// refusals, `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
-    fn event(&mut self, event: Event<'_>);
+    /// Reports an event. The shard may omit the events that [`crate::Shard::select`] has not asked for, except refusals,
+    /// `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
+    fn report_event(&mut self, event: Event<'_>);
 
-    /// Takes a message for a subscription of [`crate::Shard::subscribe_feature`].
+    /// Delivers a message to a feature that has subscribed with [`crate::Shard::subscribe_feature`].
     fn feature_message(&mut self, _id: u64, _message: &mqtt::MessageRef<'_>) {}
 
     /// Takes the next *follow-up*: a message that an observer publishes because of an event. `cause` is the connection whose PUBLISH
     /// is being handled.
-    fn follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {
+    fn next_follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {
         None
     }
 
-    /// Gives `take` the records that observers have made since the last call.
-    fn records(&mut self, _take: impl FnMut(&mut crate::replicated::Records)) {}
+    /// Calls `take` with the records for sinks that observers have made since the last call.
+    fn drain_records(&mut self, _take: impl FnMut(&mut crate::replicated::Records)) {}
 
-    /// Gives a hold to the observers whose records have asked for one. It ends by [`crate::Shard::release`].
-    fn hand_hold(&mut self, _ticket: Ticket) {}
+    /// Passes the ticket to the observers that delay the acknowledgement for their records. [`crate::Shard::release_hold`]
+    /// ends the delay.
+    fn pass_ticket_to_observers(&mut self, _ticket: Ticket) {}
 
-    /// Returns true if an observer reviews a message after all interceptions. [`crate::Shard::reviewed`] is then called with the result
-    /// of `postpone`. Until then its connection hands in no packet but PINGREQ, whatever [`Effects::resume`] says.
+    /// Returns true if an observer checks the message asynchronously, after all interceptions. [`crate::Shard::reviewed`] is
+    /// then called with the result of `postpone`. Until then the connection passes only PINGREQ, even after
+    /// [`Effects::resume`].
     fn review(
         &mut self,
         _client: Profile<'_>,
         _message: &MessageRef<'_>,
-        _postpone: impl FnOnce() -> Postponed,
+        _postpone: impl FnOnce() -> PostponedMessage,
     ) -> bool {
         false
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use config::gateways::Kind;
 use mqtt::{QoS, Version};
 
-/// Bytes that are kept of a version text, which a device chooses.
+/// Maximum number of bytes that are kept of the protocol version text that a device sends.
 const VERSION_BYTES_MAX: usize = 15;
 
 /// The node's side of a connection. The clients of a listener share it.
@@ -22,21 +22,21 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// A listener of which only the id is known.
-    pub fn named(id: &str) -> Arc<Endpoint> {
+    /// Creates an endpoint for a listener of which only the id is known.
+    pub fn from_listener_id(id: &str) -> Arc<Endpoint> {
         Arc::new(Endpoint {
             id: id.to_owned(),
             address: ([0; 4], 0).into(),
-            gateway: Gateway::of_listener(id),
+            gateway: Gateway::from_listener_id(id),
         })
     }
 }
 
-/// A gateway that speaks MQTT 5.0 for its client (ADR 0055).
+/// A gateway that translates the protocol of its client into MQTT 5.0 (ADR 0055).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gateway {
     pub kind: Kind,
-    /// See [`mqtt::session::Session::serve_gateway`].
+    /// See [`mqtt::session::Session::configure_for_gateway`].
     pub publish_qos: u8,
     version: ProtocolVersion,
 }
@@ -47,14 +47,14 @@ impl Gateway {
         Gateway { kind, publish_qos, version: ProtocolVersion::Number(1) }
     }
 
-    /// Stored sessions have only the id of their listener.
-    pub(crate) fn of_listener(id: &str) -> Option<Gateway> {
+    /// Derives the gateway from a listener id, as stored sessions have only that id.
+    pub(crate) fn from_listener_id(id: &str) -> Option<Gateway> {
         let (word, _) = id.split_once(':')?;
-        let kind = Kind::ALL.into_iter().find(|kind| kind.word() == word)?;
+        let kind = Kind::ALL.into_iter().find(|kind| kind.listener_prefix() == word)?;
         Some(Gateway::new(kind, QoS::ExactlyOnce as u8))
     }
 
-    /// The same gateway for a client of this version. As in 4.4, MQTT-SN and CoAP always have the number 1.
+    /// Returns a copy with the client's protocol version. As in EMQ X 4.4, MQTT-SN and CoAP always have version 1.
     pub fn with_version(self, text: &str) -> Gateway {
         match self.kind {
             Kind::Sn | Kind::Coap => self,
@@ -70,7 +70,7 @@ impl Gateway {
 pub struct Protocol {
     /// `None` for MQTT.
     pub gateway: Option<Kind>,
-    /// `proto_ver`.
+    /// The protocol version, shown as `proto_ver`.
     pub version: ProtocolVersion,
 }
 
@@ -86,15 +86,15 @@ impl Protocol {
     /// `proto_name`, such as `MQTT` or `CoAP`.
     pub fn name(self) -> &'static str {
         let is_oldest = self.version == ProtocolVersion::Number(Version::V31.level());
-        self.gateway.map_or(if is_oldest { Version::V31 } else { Version::V5 }.name(), Kind::title)
+        self.gateway.map_or(if is_oldest { Version::V31 } else { Version::V5 }.name(), Kind::protocol_name)
     }
 
-    /// `protocol` in events and in requests to back ends.
-    pub fn word(gateway: Option<Kind>) -> &'static str {
+    /// The value of the field `protocol` in events and in requests to back ends.
+    pub fn lowercase_name(gateway: Option<Kind>) -> &'static str {
         match gateway {
             None => "mqtt",
             Some(Kind::Sn) => "mqtt-sn",
-            Some(kind) => kind.word(),
+            Some(kind) => kind.listener_prefix(),
         }
     }
 }
@@ -149,8 +149,8 @@ mod tests {
         let of = |kind, version| Some(Gateway::new(kind, 0).with_version(version));
         let cases = [
             (3, None, "MQIsdp 3 mqtt"),
-            (5, Gateway::of_listener("mqtt:tcp:coap"), "MQTT 5 mqtt"),
-            (5, Gateway::of_listener("mqttsn:udp"), "MQTT-SN 1 mqtt-sn"),
+            (5, Gateway::from_listener_id("mqtt:tcp:coap"), "MQTT 5 mqtt"),
+            (5, Gateway::from_listener_id("mqttsn:udp"), "MQTT-SN 1 mqtt-sn"),
             (5, of(Kind::Coap, ""), "CoAP 1 coap"),
             (5, of(Kind::Stomp, "1.2"), "STOMP 1.2 stomp"),
             (5, of(Kind::Lwm2m, "1.\né0123456789abcdef"), "LwM2M 1.0123456789abc lwm2m"),
@@ -158,7 +158,12 @@ mod tests {
         for (level, gateway, expected) in cases {
             let protocol = Protocol::new(level, gateway);
             assert_eq!(
-                format!("{} {} {}", protocol.name(), protocol.version, Protocol::word(protocol.gateway)),
+                format!(
+                    "{} {} {}",
+                    protocol.name(),
+                    protocol.version,
+                    Protocol::lowercase_name(protocol.gateway)
+                ),
                 expected
             );
         }

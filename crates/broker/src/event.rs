@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use config::Zone;
 use config::gateways::Kind;
-use mqtt::gateway::End;
+use mqtt::gateway::EndReason;
 use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
 use mqtt::{Message, MessageRef, Properties, Reason, Version};
@@ -35,7 +35,7 @@ macro_rules! events {
         const _: () = assert!([$(EventKind::$name),*].len() <= 32, "a selector has one bit for each kind");
 
         impl Event<'_> {
-            /// The kind by which observers select it.
+            /// The kind of the event, by which observers select events.
             pub fn kind(&self) -> EventKind {
                 match self { $(Self::$name { .. } => EventKind::$name,)* }
             }
@@ -53,7 +53,7 @@ events! {
     /// A CONNECT was answered: after `Connected`, or with a refusal.
     Connack { request: &'a ConnectRequest<'a>, reason: Reason }
     /// The connection of an accepted client has ended, by this packet of the client if there is one.
-    Disconnected { client: Profile<'a>, cause: Cause, packet: Option<Disconnect<'a>> }
+    Disconnected { client: Profile<'a>, cause: ConnectionEndCause, packet: Option<Disconnect<'a>> }
     /// The ACL was asked about a PUBLISH, or about a filter of a SUBSCRIBE. The topic has neither mountpoint nor group.
     AclChecked { client: Profile<'a>, operation: Operation, topic: &'a str, verdict: Verdict, is_cached: bool }
     /// The ACL does not allow a client to publish to a topic, or to subscribe a filter. The topic has no mountpoint.
@@ -63,7 +63,7 @@ events! {
     /// A SUBSCRIBE has come. These of its filters are allowed; they have their group and no mountpoint.
     Subscribing { client: Profile<'a>, filters: &'a [SubscribeFilter<'a>], properties: Properties<'a> }
     /// A subscription was made or changed. The filter has its group and its mountpoint.
-    Subscribed { client: Profile<'a>, filter: &'a str, options: Options, request: SubscribedBy<'a> }
+    Subscribed { client: Profile<'a>, filter: &'a str, options: Options, request: SubscribeDetails<'a> }
     /// An UNSUBSCRIBE has come. The filters have their group and no mountpoint.
     Unsubscribing { client: Profile<'a>, filters: &'a [&'a str], properties: Properties<'a> }
     /// A subscription has ended before its session. The properties are those of the UNSUBSCRIBE.
@@ -96,9 +96,9 @@ events! {
     /// A message waits for a subscriber.
     Queued { client: ClientIdentity<'a>, message: &'a MessageRef<'a> }
     /// A message was sent to a subscriber for the first time, or again after a reconnect.
-    Delivered { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentAs }
+    Delivered { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentPublishFields }
     /// A subscriber has answered a message with PUBACK or PUBREC.
-    Acknowledged { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentAs, ack: Ack<'a> }
+    Acknowledged { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentPublishFields, ack: Ack<'a> }
     /// Messages were dropped or refused. The reason tells whether `client` is their subscriber or their publisher. `message` is
     /// missing if they were dropped in bulk or are not in memory. `peer` is the node that was to get them.
     Dropped { client: Option<Profile<'a>>, message: Option<&'a MessageRef<'a>>, peer: Option<u64>, reason: DropReason, count: u64 }
@@ -107,8 +107,8 @@ events! {
 }
 
 impl<'a> Event<'a> {
-    /// The client and the message by which observers select it.
-    pub fn about(&self) -> (Option<ClientIdentity<'a>>, Option<&'a MessageRef<'a>>) {
+    /// The client and the message of the event, by which observers filter events.
+    pub fn client_and_message(&self) -> (Option<ClientIdentity<'a>>, Option<&'a MessageRef<'a>>) {
         match *self {
             Self::Connecting { request } | Self::Connack { request, .. } => (Some(request.client), None),
             Self::Session { client, .. }
@@ -150,7 +150,7 @@ pub enum Interception {
     Refuse,
 }
 
-/// A CONNECT without its password and its will, with the names that count.
+/// The fields of a CONNECT, with the effective client id and user name, and without the password and the will.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectRequest<'a> {
     pub client: ClientIdentity<'a>,
@@ -158,7 +158,7 @@ pub struct ConnectRequest<'a> {
     pub local: SocketAddr,
     pub protocol: Protocol,
     pub clean_start: bool,
-    /// Seconds, as the client has asked.
+    /// The keep-alive interval in seconds, as the client has requested it.
     pub keepalive: u16,
     /// Seconds that the session will outlive the connection.
     pub expiry: u32,
@@ -166,7 +166,7 @@ pub struct ConnectRequest<'a> {
 }
 
 impl<'a> ConnectRequest<'a> {
-    /// The request of a client in a zone.
+    /// Builds the request from a CONNECT packet and the settings of the client's zone.
     pub fn new(
         connect: &Connect<'a>,
         peer: SocketAddr,
@@ -188,28 +188,28 @@ pub enum SessionChange {
     /// A newer connection takes the session. The client of the event is the older one.
     TakenOver,
     Resumed,
-    /// It ends, as its client begins a new one.
+    /// The session ends because its client begins a new session.
     Discarded,
-    /// It ends for another reason: `expired`, or a word of [`Cause`].
+    /// The session ends for another reason: `expired`, or the name of a [`ConnectionEndCause`].
     Terminated(&'static str),
 }
 
 impl SessionChange {
     pub(crate) const EXPIRED: SessionChange = SessionChange::Terminated("expired");
 
-    /// The end of a session together with its connection.
-    pub(crate) fn ended_by(cause: Cause, packet: Option<Disconnect<'_>>) -> SessionChange {
+    /// Returns the change for a session that ends together with its connection.
+    pub(crate) fn ended_by(cause: ConnectionEndCause, packet: Option<Disconnect<'_>>) -> SessionChange {
         match cause {
-            Cause::TakenOver => SessionChange::TakenOver,
-            Cause::Discarded => SessionChange::Discarded,
-            _ => SessionChange::Terminated(cause.word_with(packet)),
+            ConnectionEndCause::TakenOver => SessionChange::TakenOver,
+            ConnectionEndCause::Discarded => SessionChange::Discarded,
+            _ => SessionChange::Terminated(cause.name_with_reason_code(packet)),
         }
     }
 }
 
 /// The parts of a SUBSCRIBE that a subscription does not keep.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SubscribedBy<'a> {
+pub struct SubscribeDetails<'a> {
     /// The session had no subscription to the filter.
     pub is_new: bool,
     pub retain_handling: RetainHandling,
@@ -218,17 +218,17 @@ pub struct SubscribedBy<'a> {
 
 /// The fields of a PUBLISH that depend on its subscriber.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SentAs {
+pub struct SentPublishFields {
     pub qos: u8,
     pub retain: bool,
     pub is_dup: bool,
     pub subscription_id: Option<u32>,
 }
 
-impl From<DeliveryOptions<'_>> for SentAs {
-    fn from(options: DeliveryOptions<'_>) -> SentAs {
+impl From<DeliveryOptions<'_>> for SentPublishFields {
+    fn from(options: DeliveryOptions<'_>) -> SentPublishFields {
         let subscription_id = options.subscription_ids.first().copied();
-        SentAs { qos: options.qos as u8, retain: options.retain, is_dup: false, subscription_id }
+        SentPublishFields { qos: options.qos as u8, retain: options.retain, is_dup: false, subscription_id }
     }
 }
 
@@ -237,7 +237,7 @@ impl From<DeliveryOptions<'_>> for SentAs {
 pub enum NextHop {
     /// Another node.
     Peer(u64),
-    /// A node that is out of reach. The message waits for it.
+    /// A node that is unreachable. The message is buffered until that node returns.
     AbsentPeer(u64),
     /// The replicated sessions.
     RaftLog,
@@ -245,10 +245,10 @@ pub enum NextHop {
 
 /// The reason for the end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum ConnectionEndCause {
     /// The client sent DISCONNECT.
     Normal,
-    /// The stream ended without one.
+    /// The stream ended without a DISCONNECT packet.
     Lost,
     /// The client was silent longer than its keep-alive allows.
     KeepAlive,
@@ -258,57 +258,64 @@ pub enum Cause {
     TakenOver,
     /// A newer connection has begun a new session.
     Discarded,
-    /// An operator ended it.
+    /// An operator has kicked the client.
     Kicked,
     /// More messages waited for the client than its zone allows.
     Overfull,
-    /// The node is short of memory, and keeps most bytes for this client.
+    /// The node is short of memory, and this client is among those for which the most bytes are buffered.
     Overload,
     /// The node stops, or joins or leaves a cluster.
     Stopping,
     /// An evacuation or a rebalance sends the client to another node.
     Evacuated,
-    /// Its replicated session could not be kept up to date from this node.
+    /// This node could not keep the client's replicated session up to date.
     NoQuorum,
-    /// Its session moves from memory to a quorum of disks.
+    /// The client's session moves from memory into the Raft log.
     Adopted,
-    /// The settings no longer have its listener.
+    /// The client's listener was removed from the settings.
     ListenerRemoved,
-    /// The gateway of the client has ended it.
-    Gateway(Kind, End),
+    /// The client's gateway has ended the connection.
+    Gateway(Kind, EndReason),
 }
 
-impl Cause {
-    /// The word for it in counters of listeners and in events of clients.
-    pub fn word(self) -> &'static str {
+impl ConnectionEndCause {
+    /// The name of the cause in listener counters and in client events.
+    pub fn name(self) -> &'static str {
         match self {
-            Cause::Gateway(Kind::Lwm2m, End::Normal) => "deregister",
-            Cause::Gateway(Kind::Lwm2m, End::TimedOut) => "life_timer_expired",
-            Cause::Gateway(Kind::Stomp, End::TimedOut) => "heartbeat_timeout",
-            Cause::Gateway(Kind::Coap, End::TimedOut) => "check_alive",
-            Cause::Gateway(_, End::Overslept) => "asleep_timeout",
-            Cause::Gateway(_, End::ProtocolError) => "frame_error",
-            Cause::Normal | Cause::Gateway(_, End::Normal | End::Unwanted) => "normal",
-            Cause::Lost | Cause::Gateway(Kind::Stomp, End::Lost) => "tcp_closed",
-            Cause::Gateway(_, End::Lost) => "closed",
-            Cause::KeepAlive | Cause::Gateway(Kind::Sn, End::TimedOut) => "keepalive_timeout",
-            Cause::Refused(reason) => reason.name(),
-            Cause::TakenOver => "takeovered",
-            Cause::Discarded => "discarded",
-            Cause::Kicked => "kicked",
-            Cause::Overfull => "message_queue_too_long",
-            Cause::Overload => "overload",
-            Cause::Stopping | Cause::Gateway(_, End::Shutdown) => "server_shutting_down",
-            Cause::Evacuated => "use_another_server",
-            Cause::NoQuorum => "no_quorum",
-            Cause::ListenerRemoved => "listener_removed",
-            Cause::Adopted => "session_replicated",
+            ConnectionEndCause::Gateway(Kind::Lwm2m, EndReason::Normal) => "deregister",
+            ConnectionEndCause::Gateway(Kind::Lwm2m, EndReason::TimedOut) => "life_timer_expired",
+            ConnectionEndCause::Gateway(Kind::Stomp, EndReason::TimedOut) => "heartbeat_timeout",
+            ConnectionEndCause::Gateway(Kind::Coap, EndReason::TimedOut) => "check_alive",
+            ConnectionEndCause::Gateway(_, EndReason::Overslept) => "asleep_timeout",
+            ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => "frame_error",
+            ConnectionEndCause::Normal
+            | ConnectionEndCause::Gateway(_, EndReason::Normal | EndReason::Unwanted) => "normal",
+            ConnectionEndCause::Lost | ConnectionEndCause::Gateway(Kind::Stomp, EndReason::Lost) => {
+                "tcp_closed"
+            }
+            ConnectionEndCause::Gateway(_, EndReason::Lost) => "closed",
+            ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(Kind::Sn, EndReason::TimedOut) => {
+                "keepalive_timeout"
+            }
+            ConnectionEndCause::Refused(reason) => reason.name(),
+            ConnectionEndCause::TakenOver => "takeovered",
+            ConnectionEndCause::Discarded => "discarded",
+            ConnectionEndCause::Kicked => "kicked",
+            ConnectionEndCause::Overfull => "message_queue_too_long",
+            ConnectionEndCause::Overload => "overload",
+            ConnectionEndCause::Stopping | ConnectionEndCause::Gateway(_, EndReason::Shutdown) => {
+                "server_shutting_down"
+            }
+            ConnectionEndCause::Evacuated => "use_another_server",
+            ConnectionEndCause::NoQuorum => "no_quorum",
+            ConnectionEndCause::ListenerRemoved => "listener_removed",
+            ConnectionEndCause::Adopted => "session_replicated",
         }
     }
 
-    /// The same, but a DISCONNECT with a reason code gives the name of that code.
-    pub fn word_with(self, packet: Option<Disconnect<'_>>) -> &'static str {
+    /// Like `name`, but returns the name of the reason code if the DISCONNECT has one other than success.
+    pub fn name_with_reason_code(self, packet: Option<Disconnect<'_>>) -> &'static str {
         let reason = packet.map(|packet| packet.reason).filter(|reason| *reason != Reason::Success);
-        reason.map_or(self.word(), Reason::name)
+        reason.map_or(self.name(), Reason::name)
     }
 }

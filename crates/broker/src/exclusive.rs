@@ -1,11 +1,12 @@
-//! Exclusive subscriptions (`$exclusive/…`): one client of the cluster has a filter. A node has one [`Exclusive`] with its own
-//! claims and a copy of the peers' claims, which decides for all its shards.
+//! Exclusive subscriptions (`$exclusive/…`): only one client in the cluster may subscribe to such a filter. Each node has
+//! one [`ExclusiveClaims`], which decides for all its shards. It holds the node's own claims and a copy of the peers'
+//! claims.
 //!
-//! A claim is an entry of an owned table. It is *asked* first. It is *held* once every serving peer knows it and this node
-//! knows all claims that the peers had by then. The node of the client decides alone, and all nodes by the same order: a held
-//! claim goes before an asked one, then the earlier stamp wins. Both nodes know two concurrent claims before either decides,
-//! so only one is held. Only nodes that cannot reach one another can both hold a filter. When they can again, the later claim
-//! ends.
+//! A claim is an entry of an owned table, and starts as *asked*. It becomes *held* once every serving peer knows it, and
+//! this node knows all claims that the peers had by then. The client's node decides alone, and all nodes use the same
+//! priority: a held claim beats an asked claim, then the earlier timestamp wins. Both nodes know two concurrent claims
+//! before either decides, so only one becomes held. Two nodes can hold the same filter only during a network split. After
+//! the split, the later claim ends.
 //!
 //! Inputs are methods; their results come out as [`Effect`]s, in order.
 
@@ -20,75 +21,75 @@ use crate::routes::Destination;
 
 /// The origin of a claim: a shard of this node, and the ticket of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct ClaimRequester {
     pub shard: u16,
     pub ticket: Ticket,
 }
 
-/// Identifies a request to all peers.
+/// Identifies one round of synchronization of claims with all peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoundId(pub u64);
 
 /// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Changes the own entry of the owned table from `was` to `is`.
+    /// Changes this node's entry for the filter in the owned table from `was` to `is`.
     Entry { filter: Arc<str>, was: Option<Vec<u8>>, is: Option<Vec<u8>> },
-    /// Waits until every serving peer knows all own entries made so far, and until this node knows all entries that the peer had
-    /// at its answer. Then calls [`Exclusive::known`].
+    /// Waits until every serving peer knows all entries that this node has made so far, and until this node knows all
+    /// entries that each peer had when it answered. Then calls [`ExclusiveClaims::finish_round`].
     Round(RoundId),
-    /// Answers [`Exclusive::ask`]: for each filter, whether it is granted.
-    Answer { asker: Asker, granted: Vec<bool> },
+    /// Answers [`ExclusiveClaims::request_filters`]: for each filter, whether it is granted.
+    Answer { asker: ClaimRequester, granted: Vec<bool> },
     /// Tells a shard that its claim has ended.
-    End { asker: Asker, filter: Arc<str> },
+    End { asker: ClaimRequester, filter: Arc<str> },
 }
 
-/// The claims of a node and of its peers.
+/// The claims for exclusive subscriptions of a node and of its peers.
 #[derive(Default)]
-pub struct Exclusive {
-    own: BTreeMap<Arc<str>, Claim>,
-    peers: BTreeMap<Arc<str>, Vec<(Destination, Entry)>>,
-    /// Peers whose claims count.
+pub struct ExclusiveClaims {
+    own: BTreeMap<Arc<str>, OwnClaim>,
+    peers: BTreeMap<Arc<str>, Vec<(Destination, ClaimEntry)>>,
+    /// The reachable peers. Only their claims take part in decisions.
     serving: BTreeSet<Destination>,
-    rounds: BTreeMap<RoundId, Round>,
+    rounds: BTreeMap<RoundId, SyncRound>,
     round: u64,
 }
 
 /// A claim as the peers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Entry {
+struct ClaimEntry {
     client: Arc<str>,
-    /// Not held yet: held claims go first.
+    /// True while the claim is only requested. A held claim has priority over a requested claim.
     is_asked: bool,
     stamp: Stamp,
 }
 
-struct Claim {
-    entry: Entry,
-    /// The requests about this claim. The client may connect again and ask before the first answer.
-    askers: Vec<Asker>,
+struct OwnClaim {
+    entry: ClaimEntry,
+    /// The requests for this claim. There may be several, as the client may reconnect and ask again before the first answer.
+    askers: Vec<ClaimRequester>,
     /// A round is in progress that decides whether the claim has to end.
     in_doubt: bool,
 }
 
-enum Round {
+enum SyncRound {
     /// Filters that were asked for, with the answers; `None`: decided at the end of the round.
-    Ask { asker: Asker, filters: Vec<(Arc<str>, Option<bool>)> },
-    /// A peer's claim to this filter seems to go before the own one.
+    Ask { asker: ClaimRequester, filters: Vec<(Arc<str>, Option<bool>)> },
+    /// A peer's claim to this filter seems to have priority over this node's claim.
     Doubt(Arc<str>),
 }
 
 const HELD: u8 = 1;
 const ASKED: u8 = 2;
 
-impl Entry {
+impl ClaimEntry {
     fn encode(&self) -> Vec<u8> {
         let state = if self.is_asked { ASKED } else { HELD };
         [&[state][..], &self.stamp.encode(), self.client.as_bytes()].concat()
     }
 
     /// `None`: the entry is malformed, or of a later version.
-    fn decode(bytes: &[u8]) -> Option<Entry> {
+    fn decode(bytes: &[u8]) -> Option<ClaimEntry> {
         let (state, rest) = bytes.split_first()?;
         let (stamp, client) = rest.split_at_checked(16)?;
         let is_asked = match *state {
@@ -97,21 +98,21 @@ impl Entry {
             _ => return None,
         };
         let client = std::str::from_utf8(client).ok()?.into();
-        Some(Entry { client, is_asked, stamp: Stamp::decode(stamp)? })
+        Some(ClaimEntry { client, is_asked, stamp: Stamp::decode(stamp)? })
     }
 
-    /// Whether the other claim goes before this one. Claims of the same client do not conflict: its session may be moving from
-    /// one node to another.
-    fn yields_to(&self, other: &Entry) -> bool {
+    /// True if the other claim has priority over this claim. Claims of the same client do not conflict: its session may be
+    /// moving from one node to another.
+    fn yields_to(&self, other: &ClaimEntry) -> bool {
         self.client != other.client && (other.is_asked, other.stamp) < (self.is_asked, self.stamp)
     }
 }
 
-impl Exclusive {
-    /// A shard asks for exclusive filters of a client. `stamp` is new.
-    pub fn ask(
+impl ExclusiveClaims {
+    /// Handles a shard's request for exclusive filters of a client. `stamp` must be a new timestamp.
+    pub fn request_filters(
         &mut self,
-        asker: Asker,
+        asker: ClaimRequester,
         client: &Arc<str>,
         filters: Vec<Arc<str>>,
         stamp: Stamp,
@@ -130,48 +131,54 @@ impl Exclusive {
                 Some(_) => Some(false),
                 None if is_taken => Some(false),
                 None => {
-                    let new = || Entry { client: Arc::clone(client), is_asked: true, stamp };
+                    let new = || ClaimEntry { client: Arc::clone(client), is_asked: true, stamp };
                     let entry = held_by_peer.unwrap_or_else(new);
                     let verdict = (!entry.is_asked).then_some(true);
                     let is = Some(entry.encode());
                     out.push(Effect::Entry { filter: Arc::clone(&filter), was: None, is });
-                    let claim = Claim { entry, askers: vec![asker], in_doubt: false };
+                    let claim = OwnClaim { entry, askers: vec![asker], in_doubt: false };
                     self.own.insert(Arc::clone(&filter), claim);
                     verdict
                 }
             };
             asked.push((filter, verdict));
         }
-        self.begin(Round::Ask { asker, filters: asked }, out);
+        self.begin_round(SyncRound::Ask { asker, filters: asked }, out);
     }
 
-    /// The round of [`Effect::Round`] has ended. `is_sure`: every serving peer has answered in time.
-    pub fn known(&mut self, round: RoundId, is_sure: bool, out: &mut Vec<Effect>) {
+    /// Finishes the round of [`Effect::Round`]. `is_sure` is true if every serving peer has answered in time.
+    pub fn finish_round(&mut self, round: RoundId, is_sure: bool, out: &mut Vec<Effect>) {
         match self.rounds.remove(&round) {
-            Some(Round::Ask { asker, filters }) => {
+            Some(SyncRound::Ask { asker, filters }) => {
                 let mut granted = Vec::with_capacity(filters.len());
                 for (filter, verdict) in filters {
-                    granted.push(verdict.unwrap_or_else(|| self.decide(asker, &filter, is_sure, out)));
+                    granted.push(verdict.unwrap_or_else(|| self.decide_claim(asker, &filter, is_sure, out)));
                 }
                 out.push(Effect::Answer { asker, granted });
             }
-            Some(Round::Doubt(filter)) => {
-                let yields = self.yields(&filter);
+            Some(SyncRound::Doubt(filter)) => {
+                let yields = self.loses_to_peer(&filter);
                 let Some(claim) = self.own.get_mut(&filter) else { return };
                 claim.in_doubt = false;
                 if yields && is_sure && !claim.entry.is_asked {
-                    self.end(&filter, out);
+                    self.end_claim(&filter, out);
                 } else {
-                    self.doubt(&filter, out);
+                    self.check_for_conflict(&filter, out);
                 }
             }
             None => {}
         }
     }
 
-    /// Decides a claim at the end of its round. Returns whether the asker has the filter.
-    fn decide(&mut self, asker: Asker, filter: &Arc<str>, is_sure: bool, out: &mut Vec<Effect>) -> bool {
-        let yields = self.yields(filter);
+    /// Decides a claim at the end of its round. Returns true if the requester gets the filter.
+    fn decide_claim(
+        &mut self,
+        asker: ClaimRequester,
+        filter: &Arc<str>,
+        is_sure: bool,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let yields = self.loses_to_peer(filter);
         // The shard may have released the filter meanwhile.
         let Some(claim) = self.own.get_mut(filter).filter(|claim| claim.askers.contains(&asker)) else {
             return false;
@@ -191,8 +198,8 @@ impl Exclusive {
         true
     }
 
-    /// A shard releases a filter that it has or has asked for.
-    pub fn give_back(&mut self, asker: Asker, filter: &str, out: &mut Vec<Effect>) {
+    /// Releases a filter that a shard holds or has requested.
+    pub fn release_filter(&mut self, asker: ClaimRequester, filter: &str, out: &mut Vec<Effect>) {
         let Some(claim) = self.own.get_mut(filter) else { return };
         claim.askers.retain(|known| *known != asker);
         if claim.askers.is_empty()
@@ -202,8 +209,8 @@ impl Exclusive {
         }
     }
 
-    /// An entry of a peer has changed; `None`: it was removed.
-    pub fn peer_entry(
+    /// Updates the copy of a peer's claim; a `value` of `None` removes it.
+    pub fn update_peer_claim(
         &mut self,
         peer: Destination,
         filter: &Arc<str>,
@@ -212,29 +219,29 @@ impl Exclusive {
     ) {
         let claims = self.peers.entry(Arc::clone(filter)).or_default();
         claims.retain(|(of, _)| *of != peer);
-        claims.extend(value.and_then(Entry::decode).map(|entry| (peer, entry)));
+        claims.extend(value.and_then(ClaimEntry::decode).map(|entry| (peer, entry)));
         if claims.is_empty() {
             self.peers.remove(filter);
         }
-        self.doubt(filter, out);
+        self.check_for_conflict(filter, out);
     }
 
-    /// The peer cannot be reached: its claims do not count.
-    pub fn mask(&mut self, peer: Destination) {
+    /// Marks a peer as unreachable, so that its claims are ignored.
+    pub fn mark_unreachable(&mut self, peer: Destination) {
         self.serving.remove(&peer);
     }
 
-    /// The peer can be reached again. The copy of its claims may be outdated, so a round decides about conflicts.
-    pub fn unmask(&mut self, peer: Destination, out: &mut Vec<Effect>) {
+    /// Marks a peer as reachable again. The copy of its claims may be outdated, so a new round decides about conflicts.
+    pub fn mark_reachable(&mut self, peer: Destination, out: &mut Vec<Effect>) {
         self.serving.insert(peer);
         let filters: Vec<Arc<str>> = self.own.keys().map(Arc::clone).collect();
         for filter in filters {
-            self.doubt(&filter, out);
+            self.check_for_conflict(&filter, out);
         }
     }
 
-    /// The peer has left the cluster.
-    pub fn forget(&mut self, peer: Destination) {
+    /// Removes the claims of a peer that has left the cluster.
+    pub fn remove_peer(&mut self, peer: Destination) {
         self.serving.remove(&peer);
         self.peers.retain(|_, claims| {
             claims.retain(|(of, _)| *of != peer);
@@ -245,16 +252,16 @@ impl Exclusive {
     /// The node ends all its claims. Open requests are refused.
     pub fn clear(&mut self, out: &mut Vec<Effect>) {
         for filter in self.own.keys().map(Arc::clone).collect::<Vec<_>>() {
-            self.end(&filter, out);
+            self.end_claim(&filter, out);
         }
         for round in std::mem::take(&mut self.rounds).into_values() {
-            if let Round::Ask { asker, filters } = round {
+            if let SyncRound::Ask { asker, filters } = round {
                 out.push(Effect::Answer { asker, granted: vec![false; filters.len()] });
             }
         }
     }
 
-    /// Visits the own entries in ascending order of filters, starting behind `after`.
+    /// Visits this node's entries in ascending order of filters, starting after `after`.
     pub fn visit(&self, after: Option<&str>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let _ =
@@ -262,41 +269,41 @@ impl Exclusive {
     }
 
     /// The held claims of this node: filter and client id.
-    pub fn held(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn held_claims(&self) -> impl Iterator<Item = (&str, &str)> {
         let held = self.own.iter().filter(|(_, claim)| !claim.entry.is_asked);
         held.map(|(filter, claim)| (&**filter, &*claim.entry.client))
     }
 
-    /// Rounds that are in progress.
-    pub fn rounds(&self) -> usize {
+    /// The number of synchronization rounds in progress.
+    pub fn open_round_count(&self) -> usize {
         self.rounds.len()
     }
 
-    fn claims_of_peers(&self, filter: &str) -> impl Iterator<Item = &Entry> {
+    fn claims_of_peers(&self, filter: &str) -> impl Iterator<Item = &ClaimEntry> {
         let all = self.peers.get(filter).into_iter().flatten();
         all.filter(|(peer, _)| self.serving.contains(peer)).map(|(_, entry)| entry)
     }
 
-    /// True if a peer's claim goes before the own one.
-    fn yields(&self, filter: &str) -> bool {
+    /// True if a peer's claim to the filter has priority over this node's claim.
+    fn loses_to_peer(&self, filter: &str) -> bool {
         let Some(claim) = self.own.get(filter) else { return false };
         self.claims_of_peers(filter).any(|entry| claim.entry.yields_to(entry))
     }
 
-    /// Begins a round about a held claim if a peer's claim goes before it. The peer's claim may have ended while the peer could
-    /// not be reached, so only the state after the round counts.
-    fn doubt(&mut self, filter: &Arc<str>, out: &mut Vec<Effect>) {
-        let yields = self.yields(filter);
+    /// Begins a round for a held claim if a peer's claim has priority over it. The peer's claim may have ended while the
+    /// peer was unreachable, so only the state after the round decides.
+    fn check_for_conflict(&mut self, filter: &Arc<str>, out: &mut Vec<Effect>) {
+        let yields = self.loses_to_peer(filter);
         if let Some(claim) = self.own.get_mut(filter)
             && yields
             && !claim.entry.is_asked
             && !std::mem::replace(&mut claim.in_doubt, true)
         {
-            self.begin(Round::Doubt(Arc::clone(filter)), out);
+            self.begin_round(SyncRound::Doubt(Arc::clone(filter)), out);
         }
     }
 
-    fn end(&mut self, filter: &Arc<str>, out: &mut Vec<Effect>) {
+    fn end_claim(&mut self, filter: &Arc<str>, out: &mut Vec<Effect>) {
         let Some(claim) = self.own.remove(filter) else { return };
         let was = Some(claim.entry.encode());
         out.push(Effect::Entry { filter: Arc::clone(filter), was, is: None });
@@ -304,18 +311,18 @@ impl Exclusive {
     }
 
     /// Begins a round. It ends at once if there is no peer to ask, or nothing to decide.
-    fn begin(&mut self, round: Round, out: &mut Vec<Effect>) {
+    fn begin_round(&mut self, round: SyncRound, out: &mut Vec<Effect>) {
         self.round += 1;
         let id = RoundId(self.round);
         let is_open = match &round {
-            Round::Ask { filters, .. } => filters.iter().any(|(_, verdict)| verdict.is_none()),
-            Round::Doubt(_) => true,
+            SyncRound::Ask { filters, .. } => filters.iter().any(|(_, verdict)| verdict.is_none()),
+            SyncRound::Doubt(_) => true,
         };
         self.rounds.insert(id, round);
         if is_open && !self.serving.is_empty() {
             out.push(Effect::Round(id));
         } else {
-            self.known(id, true, out);
+            self.finish_round(id, true, out);
         }
     }
 }
@@ -329,7 +336,7 @@ mod tests {
 
     /// Nodes whose entries and rounds move when the test says so.
     struct Harness {
-        nodes: Vec<Exclusive>,
+        nodes: Vec<ExclusiveClaims>,
         /// Entries in transit, by sender and receiver.
         sent: BTreeMap<(usize, usize), Vec<SentEntry>>,
         rounds: Vec<(usize, RoundId)>,
@@ -337,8 +344,8 @@ mod tests {
         ended: Vec<(usize, u64, Arc<str>)>,
     }
 
-    fn asker(ticket: u64) -> Asker {
-        Asker { shard: 0, ticket: Ticket(ticket) }
+    fn asker(ticket: u64) -> ClaimRequester {
+        ClaimRequester { shard: 0, ticket: Ticket(ticket) }
     }
 
     fn stamp(time: u64) -> Stamp {
@@ -348,19 +355,19 @@ mod tests {
     impl Harness {
         fn new(count: usize) -> Harness {
             let mut harness = Harness {
-                nodes: (0..count).map(|_| Exclusive::default()).collect(),
+                nodes: (0..count).map(|_| ExclusiveClaims::default()).collect(),
                 sent: BTreeMap::new(),
                 rounds: Vec::new(),
                 answers: Vec::new(),
                 ended: Vec::new(),
             };
             for (a, b) in (0..count).flat_map(|a| (0..count).map(move |b| (a, b))).filter(|(a, b)| a != b) {
-                harness.nodes[a].unmask(Destination::peer(b as u16), &mut Vec::new());
+                harness.nodes[a].mark_reachable(Destination::peer(b as u16), &mut Vec::new());
             }
             harness
         }
 
-        fn input(&mut self, node: usize, input: impl FnOnce(&mut Exclusive, &mut Vec<Effect>)) {
+        fn input(&mut self, node: usize, input: impl FnOnce(&mut ExclusiveClaims, &mut Vec<Effect>)) {
             let mut out = Vec::new();
             input(&mut self.nodes[node], &mut out);
             for effect in out {
@@ -381,7 +388,7 @@ mod tests {
         fn ask(&mut self, node: usize, ticket: u64, client: &str, filter: &str, time: u64) {
             let (client, filters) = (client.into(), vec![filter.into()]);
             self.input(node, |exclusive, out| {
-                exclusive.ask(asker(ticket), &client, filters, stamp(time), out)
+                exclusive.request_filters(asker(ticket), &client, filters, stamp(time), out)
             });
         }
 
@@ -389,7 +396,9 @@ mod tests {
         fn deliver(&mut self, from: usize, to: usize) {
             for (filter, value) in self.sent.remove(&(from, to)).unwrap_or_default() {
                 let peer = Destination::peer(from as u16);
-                self.input(to, |exclusive, out| exclusive.peer_entry(peer, &filter, value.as_deref(), out));
+                self.input(to, |exclusive, out| {
+                    exclusive.update_peer_claim(peer, &filter, value.as_deref(), out)
+                });
             }
         }
 
@@ -402,7 +411,7 @@ mod tests {
                     self.deliver(other, node);
                 }
             }
-            self.input(node, |exclusive, out| exclusive.known(round, true, out));
+            self.input(node, |exclusive, out| exclusive.finish_round(round, true, out));
         }
 
         fn settle(&mut self) {
@@ -425,18 +434,18 @@ mod tests {
             self.nodes
                 .iter()
                 .enumerate()
-                .flat_map(|(n, node)| node.held().map(move |(_, c)| (n, c)))
+                .flat_map(|(n, node)| node.held_claims().map(move |(_, c)| (n, c)))
                 .collect()
         }
 
         fn split(&mut self, a: usize, b: usize) {
-            self.nodes[a].mask(Destination::peer(b as u16));
-            self.nodes[b].mask(Destination::peer(a as u16));
+            self.nodes[a].mark_unreachable(Destination::peer(b as u16));
+            self.nodes[b].mark_unreachable(Destination::peer(a as u16));
         }
 
         fn heal(&mut self, a: usize, b: usize) {
-            self.input(a, |exclusive, out| exclusive.unmask(Destination::peer(b as u16), out));
-            self.input(b, |exclusive, out| exclusive.unmask(Destination::peer(a as u16), out));
+            self.input(a, |exclusive, out| exclusive.mark_reachable(Destination::peer(b as u16), out));
+            self.input(b, |exclusive, out| exclusive.mark_reachable(Destination::peer(a as u16), out));
         }
     }
 
@@ -449,9 +458,9 @@ mod tests {
         harness.ask(0, 4, "a", "t", 4);
         assert_eq!(harness.answers(), [(1, true), (2, false), (3, true), (4, true)]);
         // The same client has asked twice: the filter is free when both claims are released.
-        harness.input(0, |exclusive, out| exclusive.give_back(asker(1), "t", out));
+        harness.input(0, |exclusive, out| exclusive.release_filter(asker(1), "t", out));
         harness.ask(0, 5, "b", "t", 5);
-        harness.input(0, |exclusive, out| exclusive.give_back(asker(4), "t", out));
+        harness.input(0, |exclusive, out| exclusive.release_filter(asker(4), "t", out));
         harness.ask(0, 6, "b", "t", 6);
         assert_eq!(harness.answers(), [(5, false), (6, true)]);
         assert_eq!(harness.rounds.len(), 0);
@@ -486,13 +495,13 @@ mod tests {
         harness.ask(0, 1, "a", "t", 1_000);
         harness.settle();
         // Node 1 has restarted and does not know the claim yet.
-        harness.nodes[1] = Exclusive::default();
-        harness.input(1, |exclusive, out| exclusive.unmask(Destination::peer(0), out));
+        harness.nodes[1] = ExclusiveClaims::default();
+        harness.input(1, |exclusive, out| exclusive.mark_reachable(Destination::peer(0), out));
         harness.ask(1, 2, "b", "t", 5);
         harness.deliver(1, 0);
         assert_eq!(harness.holders(), [(0, "a")]);
         harness.input(0, |_, out| {
-            let is = Entry { client: "a".into(), is_asked: false, stamp: stamp(1_000) }.encode();
+            let is = ClaimEntry { client: "a".into(), is_asked: false, stamp: stamp(1_000) }.encode();
             out.push(Effect::Entry { filter: "t".into(), was: None, is: Some(is) });
         });
         harness.settle();
@@ -505,7 +514,7 @@ mod tests {
         let mut harness = Harness::new(2);
         harness.ask(0, 1, "a", "t", 1);
         let (node, round) = harness.rounds.remove(0);
-        harness.input(node, |exclusive, out| exclusive.known(round, false, out));
+        harness.input(node, |exclusive, out| exclusive.finish_round(round, false, out));
         assert_eq!(harness.answers(), [(1, false)]);
         assert!(harness.nodes[0].own.is_empty());
     }
@@ -520,7 +529,7 @@ mod tests {
         harness.ask(1, 3, "b", "t", 10);
         harness.ask(1, 4, "b", "u", 11);
         // Node 1 learns of the release only after the split.
-        harness.input(0, |exclusive, out| exclusive.give_back(asker(1), "u", out));
+        harness.input(0, |exclusive, out| exclusive.release_filter(asker(1), "u", out));
         assert_eq!(harness.answers(), [(1, true), (2, true), (3, true), (4, true)]);
         harness.heal(0, 1);
         harness.settle();
@@ -539,7 +548,7 @@ mod tests {
         harness.ask(2, 2, "c", "t", 20);
         harness.ask(1, 3, "a", "t", 30);
         assert_eq!(harness.answers(), [(1, true), (2, true), (3, true)]);
-        harness.input(0, |exclusive, out| exclusive.give_back(asker(1), "t", out));
+        harness.input(0, |exclusive, out| exclusive.release_filter(asker(1), "t", out));
         harness.heal(0, 2);
         harness.heal(1, 2);
         harness.settle();
@@ -551,23 +560,23 @@ mod tests {
         let mut harness = Harness::new(2);
         harness.ask(0, 1, "a", "t", 1);
         harness.settle();
-        harness.nodes[1].mask(Destination::peer(0));
+        harness.nodes[1].mark_unreachable(Destination::peer(0));
         harness.ask(1, 2, "b", "t", 2);
-        harness.nodes[1].forget(Destination::peer(0));
+        harness.nodes[1].remove_peer(Destination::peer(0));
         assert!(harness.nodes[1].peers.is_empty());
         harness.input(1, |exclusive, out| exclusive.clear(out));
         assert_eq!(harness.answers(), [(1, true), (2, true)]);
-        assert_eq!((harness.nodes[1].own.len(), harness.nodes[1].rounds()), (0, 0));
+        assert_eq!((harness.nodes[1].own.len(), harness.nodes[1].open_round_count()), (0, 0));
     }
 
     #[test]
     fn a_decoded_entry_equals_the_encoded_one_and_unknown_bytes_are_refused() {
         for is_asked in [true, false] {
-            let entry = Entry { client: "client".into(), is_asked, stamp: stamp(7) };
-            assert_eq!(Entry::decode(&entry.encode()), Some(entry.clone()));
-            assert_eq!(Entry::decode(&entry.encode()[..16]), None);
+            let entry = ClaimEntry { client: "client".into(), is_asked, stamp: stamp(7) };
+            assert_eq!(ClaimEntry::decode(&entry.encode()), Some(entry.clone()));
+            assert_eq!(ClaimEntry::decode(&entry.encode()[..16]), None);
         }
-        assert_eq!(Entry::decode(&[9; 30]), None);
-        assert_eq!(Entry::decode(&[]), None);
+        assert_eq!(ClaimEntry::decode(&[9; 30]), None);
+        assert_eq!(ClaimEntry::decode(&[]), None);
     }
 }

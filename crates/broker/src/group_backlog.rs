@@ -7,30 +7,31 @@ use mqtt::{Message, Now};
 
 use crate::routes::Destination;
 
-/// Bytes of the messages of all groups.
+/// Maximum number of bytes of the waiting messages of all groups together.
 pub(crate) const BYTES_MAX: usize = 32 << 20;
-/// Bytes that are counted for each message beyond its own.
+/// Bytes of overhead that are counted for each message in addition to its size.
 const OVERHEAD_BYTES: usize = 48;
 /// Milliseconds between two searches for members.
 const CHECK_MS: u64 = 50;
-/// Messages by which the queue of a group shrinks at each search that finds a member. All at once would overflow the member's queue.
+/// Number of messages by which a group's backlog shrinks at each search that finds a member. Sending all at once would
+/// overflow the member's queue.
 const PORTION: usize = 250;
 
-/// The waiting messages of one shard.
+/// The messages of one shard that wait for a reachable member of their shared group.
 #[derive(Default)]
 pub(crate) struct GroupBacklog {
-    /// By `$share/<group>/<filter>` or `$queue/<filter>`. No queue is empty.
-    groups: BTreeMap<String, Waiting>,
+    /// The queues by group key: `$share/<group>/<filter>` or `$queue/<filter>`. No queue is empty.
+    groups: BTreeMap<String, WaitingMessages>,
     bytes: usize,
     check_at: Now,
 }
 
 /// The messages of one group.
-struct Waiting {
+struct WaitingMessages {
     /// The last peer at which a member was picked.
     destination: Destination,
     messages: VecDeque<Message>,
-    /// The number of messages at the last search, and at the one before.
+    /// The queue length at the last search for members, and at the search before that.
     lengths: [usize; 2],
     bytes: usize,
 }
@@ -51,18 +52,19 @@ impl GroupBacklog {
 
     /// Adds a message whose member was picked at `destination`.
     pub(crate) fn push(&mut self, key: &str, destination: Destination, message: Message) {
-        let new = || Waiting { destination, messages: VecDeque::new(), lengths: [0; 2], bytes: 0 };
+        let new = || WaitingMessages { destination, messages: VecDeque::new(), lengths: [0; 2], bytes: 0 };
         let waiting = self.groups.entry(key.to_owned()).or_insert_with(new);
         if destination.is_peer() {
             waiting.destination = destination;
         }
-        waiting.bytes += size(&message);
-        self.bytes += size(&message);
+        waiting.bytes += accounted_bytes(&message);
+        self.bytes += accounted_bytes(&message);
         waiting.messages.push_back(message);
     }
 
-    /// Drops one message if there are too many, and returns the destination of its group. It is the oldest message of the group `key`, or of
-    /// the largest group if `key` has less than the average: a busy group must not displace a quiet one.
+    /// Drops one message if the byte limit is exceeded, and returns the destination of its group. The oldest message of the
+    /// group `key` is dropped, or of the largest group if `key` is below the average: a busy group must not displace a quiet
+    /// one.
     pub(crate) fn drop_excess(&mut self, key: &str) -> Option<Destination> {
         if self.bytes <= BYTES_MAX {
             return None;
@@ -73,7 +75,7 @@ impl GroupBacklog {
             _ => self.groups.iter().max_by_key(|(_, waiting)| waiting.bytes)?.0.clone(),
         };
         let waiting = self.groups.get_mut(&key)?;
-        let (bytes, destination) = (size(&waiting.messages.pop_front()?), waiting.destination);
+        let (bytes, destination) = (accounted_bytes(&waiting.messages.pop_front()?), waiting.destination);
         waiting.bytes -= bytes;
         self.bytes -= bytes;
         if waiting.messages.is_empty() {
@@ -82,13 +84,14 @@ impl GroupBacklog {
         Some(destination)
     }
 
-    /// Takes the oldest messages of a group, with its destination: all, or a portion and as many as have come since the last search.
+    /// Takes the oldest messages of a group, with its destination: all, or [`PORTION`] plus as many as arrived since the
+    /// last search.
     pub(crate) fn take(&mut self, key: &str, takes_all: bool) -> Option<(Destination, Vec<Message>)> {
         let waiting = self.groups.get_mut(key)?;
         let left = if takes_all { 0 } else { waiting.lengths[1].saturating_sub(PORTION) };
         let messages: Vec<Message> =
             waiting.messages.drain(..waiting.messages.len().saturating_sub(left)).collect();
-        let (bytes, destination) = (messages.iter().map(size).sum::<usize>(), waiting.destination);
+        let (bytes, destination) = (messages.iter().map(accounted_bytes).sum::<usize>(), waiting.destination);
         (waiting.bytes, waiting.lengths[0]) = (waiting.bytes - bytes, waiting.messages.len());
         self.bytes -= bytes;
         if waiting.messages.is_empty() {
@@ -98,7 +101,7 @@ impl GroupBacklog {
     }
 
     /// Begins a search for members. Returns the keys of all groups.
-    pub(crate) fn begin_check(&mut self, now: Now) -> Vec<String> {
+    pub(crate) fn begin_member_search(&mut self, now: Now) -> Vec<String> {
         self.check_at = now.plus(CHECK_MS);
         for waiting in self.groups.values_mut() {
             waiting.lengths = [waiting.messages.len(), waiting.lengths[0]];
@@ -113,6 +116,6 @@ impl GroupBacklog {
     }
 }
 
-fn size(message: &Message) -> usize {
+fn accounted_bytes(message: &Message) -> usize {
     message.as_bytes().len() + OVERHEAD_BYTES
 }

@@ -16,15 +16,15 @@ use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 use crate::subscription::Target;
 
-/// Publishers whose member a group remembers (`sticky`).
+/// Maximum number of publishers for which a group remembers the selected member (strategy `sticky`).
 const STICKY_MAX: usize = 4096;
 
 /// The groups that have members on this shard.
 pub(crate) struct Groups {
     hasher: FixedState,
     groups: Slots<Group, 64>,
-    /// Numbers by name and filter. A client may join any number of groups with the same filter, so they are not searched one by
-    /// one.
+    /// Index of the group ids by name and filter. A client may join any number of groups with the same filter, so a linear
+    /// search would be too slow.
     numbers: HashTable<u32>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Groups {
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRules {
     strategy: SharedStrategy,
-    /// By the name of the group.
+    /// Strategies of individual groups, by group name. They override `strategy`.
     strategies: Vec<(String, SharedStrategy)>,
     /// Messages with QoS 1 or 2 go to a connected member if there is one.
     pub(crate) connected_first: bool,
@@ -59,23 +59,23 @@ impl GroupRules {
 pub(crate) struct Group {
     pub(crate) name: Box<str>,
     pub(crate) filter: Box<str>,
-    /// Identifies the group in messages that wait for a member, on every node; not 0.
+    /// A non-zero hash of the group key. It identifies the group in queued messages, and is the same on every node.
     pub(crate) tag: u32,
-    /// Connected members first.
+    /// The members of the group, with the connected members first.
     members: Vec<Target>,
     online: usize,
     sticky: VecDeque<(u64, u32)>,
-    /// Members with replicated sessions. The Raft log picks among them, so they do not count here.
+    /// Members with replicated sessions. The replicated state machine selects among them, so they are not in `members`.
     replicated: Vec<u32>,
 }
 
 impl Groups {
-    /// No groups; `seed` decides how their names are hashed.
+    /// Creates an empty table. `seed` is the seed for hashing the group names.
     pub(crate) fn new(seed: u64) -> Groups {
         Groups { hasher: FixedState::with_seed(seed), groups: Slots::default(), numbers: HashTable::new() }
     }
 
-    /// The number of a group that has members here.
+    /// Returns the id of a group that has members on this shard.
     pub(crate) fn find(&self, name: &str, filter: &str) -> Option<u32> {
         let is_it = |number: &u32| {
             self.group(*number).is_some_and(|group| *group.name == *name && *group.filter == *filter)
@@ -87,7 +87,7 @@ impl Groups {
         let group = Group {
             name: name.into(),
             filter: filter.into(),
-            tag: tag_of(&shared_key(name, filter)),
+            tag: group_tag(&shared_key(name, filter)),
             members: Vec::new(),
             online: 0,
             sticky: VecDeque::new(),
@@ -130,12 +130,12 @@ impl Groups {
     }
 }
 
-/// The choice of a member at its destination.
+/// Tells a destination which of its members of a shared group gets a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pick {
-    /// The member with this number, modulo their count.
+pub(crate) enum MemberSelector {
+    /// The member with this index, modulo the number of members.
     Index(u32),
-    /// The last member of the publisher with this token. If it has gone, another one from now on.
+    /// The member that last got a message of the publisher with this token. If that member has gone, a new one is chosen.
     Sticky(u64),
 }
 
@@ -155,7 +155,7 @@ impl Group {
         true
     }
 
-    /// Returns true for a new member.
+    /// Adds a member that has a replicated session. Returns true if the member is new.
     pub(crate) fn insert_replicated(&mut self, session: u32) -> bool {
         let is_new = !self.replicated.contains(&session);
         self.replicated.extend(is_new.then_some(session));
@@ -171,13 +171,13 @@ impl Group {
         self.replicated.retain(|other| *other != session);
         self.set_connected(session, false);
         let Some(at) = self.position(session) else { return false };
-        // The removed member is offline now, so the last member, which takes its destination, is offline too.
+        // The removed member is offline now, so the last member, which takes its position, is offline too.
         self.members.swap_remove(at);
         self.sticky.retain(|(_, s)| *s != session);
         true
     }
 
-    /// The client of a member has connected or disconnected.
+    /// Records that the client of a member has connected or disconnected.
     pub(crate) fn set_connected(&mut self, session: u32, connected: bool) {
         let Some(at) = self.position(session) else { return };
         match (at < self.online, connected) {
@@ -203,13 +203,13 @@ impl Group {
         &self.members[..self.online]
     }
 
-    /// The picked member among the connected ones, or among all.
+    /// Returns the selected member. With `connected_first`, only connected members are considered, if there are any.
     #[inline(always)]
-    pub(crate) fn pick(&mut self, pick: Pick, connected_first: bool) -> Option<Target> {
+    pub(crate) fn select_member(&mut self, pick: MemberSelector, connected_first: bool) -> Option<Target> {
         let among = if connected_first && self.online > 0 { self.online } else { self.members.len() };
         match pick {
-            Pick::Index(index) => self.members.get(index as usize % among.max(1)).copied(),
-            Pick::Sticky(token) => {
+            MemberSelector::Index(index) => self.members.get(index as usize % among.max(1)).copied(),
+            MemberSelector::Sticky(token) => {
                 let before = self.sticky.iter().find(|(t, _)| *t == token).map(|(_, s)| *s);
                 if let Some(at) = before.and_then(|s| self.position(s))
                     && at < among
@@ -227,15 +227,15 @@ impl Group {
         }
     }
 
-    /// The members after this one, for a message that has no capacity in its mailbox.
-    pub(crate) fn after(&self, session: u32, connected_first: bool) -> impl Iterator<Item = Target> {
+    /// The other members, starting after `session`. They are the fallback for a message that does not fit into its mailbox.
+    pub(crate) fn members_after(&self, session: u32, connected_first: bool) -> impl Iterator<Item = Target> {
         let among = if connected_first && self.online > 0 { self.online } else { self.members.len() };
         let start = self.position(session).map_or(0, |at| at + 1);
         let others = (0..among).map(move |n| (start + n) % among);
         others.map(|at| self.members[at]).filter(move |m| m.session() != session)
     }
 
-    /// The count of members that other destinations are told.
+    /// The member counts that are announced to other destinations.
     pub(crate) fn count(&self, connected_first: bool) -> GroupCount {
         let members = self.members.len() as u32;
         GroupCount { members, online: if connected_first { self.online as u32 } else { members } }
@@ -251,17 +251,17 @@ impl Group {
     }
 }
 
-/// The inverse of [`crate::routes::shared`].
+/// Builds the key of a group from its name and filter. This is the inverse of [`crate::routes::split_shared_filter`].
 pub(crate) fn shared_key(name: &str, filter: &str) -> String {
     if name == "$queue" { format!("$queue/{filter}") } else { format!("$share/{name}/{filter}") }
 }
 
-/// The tag of the group with that key.
-pub(crate) fn tag_of(key: &str) -> u32 {
+/// Returns the non-zero hash that identifies the group with this key in queued messages.
+pub(crate) fn group_tag(key: &str) -> u32 {
     stable_hash(key.as_bytes()) as u32 | 1
 }
 
-/// One group that wants a topic, and where its members are.
+/// A shared group that matches a topic, with the destinations that have its members.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupTargets {
     /// Identifies the group in a publisher's state.
@@ -269,43 +269,45 @@ pub(crate) struct GroupTargets {
     pub(crate) name: Box<str>,
     pub(crate) filter: Box<str>,
     pub(crate) strategy: SharedStrategy,
-    pub(crate) candidates: SmallVec<[Candidate; 2]>,
+    pub(crate) candidates: SmallVec<[CandidateDestination; 2]>,
 }
 
 /// Members of a group at one destination.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct CandidateDestination {
     pub(crate) node_key: u64,
     pub(crate) destination: Destination,
     pub(crate) count: GroupCount,
-    /// The number of the group on this shard; `None` for other destinations.
+    /// The id of the group on this shard; `None` for other destinations.
     pub(crate) own: Option<u32>,
-    /// The destination is out of reach, and has sessions that live on.
+    /// True if the destination is unreachable, and has persistent sessions that may still exist.
     pub(crate) is_absent: bool,
 }
 
 impl GroupTargets {
-    /// The destinations where a member may be picked, with the count of members that may be: the connected ones, or all if none is.
-    pub(crate) fn eligible(&self) -> impl Iterator<Item = (&Candidate, u64)> + Clone {
+    /// The destinations at which a member may be selected, each with its number of eligible members. Only connected members
+    /// are eligible, unless no member is connected.
+    pub(crate) fn eligible(&self) -> impl Iterator<Item = (&CandidateDestination, u64)> + Clone {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
-        let count = move |c: &Candidate| if someone_online { c.count.online } else { c.count.members };
+        let count =
+            move |c: &CandidateDestination| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
     }
 
-    /// That destination, if a member may be picked there.
-    pub(crate) fn eligible_at(&self, destination: Destination) -> Option<Candidate> {
+    /// Returns the candidate for `destination`, if that destination has an eligible member.
+    pub(crate) fn eligible_at(&self, destination: Destination) -> Option<CandidateDestination> {
         self.eligible()
             .find(|(candidate, _)| candidate.destination == destination)
             .map(|(candidate, _)| *candidate)
     }
 }
 
-/// Counts the members through the destinations; `pick` gets the count and returns a number below it. The result is the destination of
-/// that member, and its number there. `None`: there is no member.
+/// Selects one member across all destinations. `pick` gets the total number of members and returns an index below it.
+/// Returns the destination of that member and its index there, or `None` if there is no member.
 pub(crate) fn nth_member<'a>(
-    eligible: impl Iterator<Item = (&'a Candidate, u64)> + Clone,
+    eligible: impl Iterator<Item = (&'a CandidateDestination, u64)> + Clone,
     pick: impl FnOnce(u64) -> u64,
-) -> Option<(Candidate, u32)> {
+) -> Option<(CandidateDestination, u32)> {
     let count: u64 = eligible.clone().map(|(_, count)| count).sum();
     let mut n = if count > 0 { pick(count) } else { return None };
     for (candidate, count) in eligible {
@@ -318,38 +320,38 @@ pub(crate) fn nth_member<'a>(
 }
 
 /// The facts of a publication on which the choice of a member depends.
-pub(crate) struct Publisher<'a> {
+pub(crate) struct SelectionInput<'a> {
     pub(crate) client: &'a [u8],
     pub(crate) topic: &'a [u8],
     /// Identifies the publishing connection.
     pub(crate) token: u64,
 }
 
-/// The last choices for one publisher, by group.
+/// The last selection of a member in each shared group, for one publisher.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Picks {
-    last: Vec<(u64, Last)>,
+pub(crate) struct LastSelections {
+    last: Vec<(u64, LastSelection)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Last {
+enum LastSelection {
     RoundRobin(u32),
     Sticky(Destination),
 }
 
-/// Groups that one publisher remembers.
+/// Maximum number of groups for which a publisher remembers its last selection.
 const PICKS_MAX: usize = 64;
 
-impl Picks {
+impl LastSelections {
     pub(crate) fn is_empty(&self) -> bool {
         self.last.is_empty()
     }
 
-    fn find(&mut self, key: u64) -> Option<&mut Last> {
+    fn find(&mut self, key: u64) -> Option<&mut LastSelection> {
         self.last.iter_mut().find(|(k, _)| *k == key).map(|(_, last)| last)
     }
 
-    fn note(&mut self, key: u64, last: Last) {
+    fn remember(&mut self, key: u64, last: LastSelection) {
         if let Some(old) = self.find(key) {
             *old = last;
             return;
@@ -378,40 +380,40 @@ pub(crate) fn stable_hash(bytes: &[u8]) -> u64 {
 }
 
 /// Chooses a destination, and the member there. `None`: the group has no members.
-pub(crate) fn choose(
+pub(crate) fn choose_member(
     group: &GroupTargets,
-    publisher: &Publisher<'_>,
-    picks: &mut Picks,
+    publisher: &SelectionInput<'_>,
+    picks: &mut LastSelections,
     rng: &mut Rng,
-) -> Option<(Candidate, Pick)> {
-    let by_index = |(candidate, index)| (candidate, Pick::Index(index));
+) -> Option<(CandidateDestination, MemberSelector)> {
+    let by_index = |(candidate, index)| (candidate, MemberSelector::Index(index));
     match group.strategy {
         SharedStrategy::Random => nth_member(group.eligible(), |count| rng.below(count)).map(by_index),
-        SharedStrategy::HashClientId => by_hash(group, publisher.client),
-        SharedStrategy::HashTopic => by_hash(group, publisher.topic),
+        SharedStrategy::HashClientId => choose_by_hash(group, publisher.client),
+        SharedStrategy::HashTopic => choose_by_hash(group, publisher.topic),
         SharedStrategy::RoundRobin => {
             let next = |count| {
                 let next = match picks.find(group.key) {
-                    Some(Last::RoundRobin(last)) => (u64::from(*last) + 1) % count,
+                    Some(LastSelection::RoundRobin(last)) => (u64::from(*last) + 1) % count,
                     _ => rng.below(count),
                 };
-                picks.note(group.key, Last::RoundRobin(next as u32));
+                picks.remember(group.key, LastSelection::RoundRobin(next as u32));
                 next
             };
             nth_member(group.eligible(), next).map(by_index)
         }
         SharedStrategy::Sticky => {
-            let before = if let Some(Last::Sticky(destination)) = picks.find(group.key) {
+            let before = if let Some(LastSelection::Sticky(destination)) = picks.find(group.key) {
                 Some(*destination)
             } else {
                 None
             };
             let chosen = before.and_then(|destination| group.eligible_at(destination)).or_else(|| {
                 let (chosen, _) = nth_member(group.eligible(), |count| rng.below(count))?;
-                picks.note(group.key, Last::Sticky(chosen.destination));
+                picks.remember(group.key, LastSelection::Sticky(chosen.destination));
                 Some(chosen)
             })?;
-            Some((chosen, Pick::Sticky(publisher.token)))
+            Some((chosen, MemberSelector::Sticky(publisher.token)))
         }
         SharedStrategy::Local => {
             let near = group.eligible().filter(|(candidate, _)| !candidate.destination.is_peer());
@@ -421,13 +423,18 @@ pub(crate) fn choose(
     }
 }
 
-/// The Raft log gives a message with an index to any member that has capacity, so it gets a token.
-fn by_hash(group: &GroupTargets, key: &[u8]) -> Option<(Candidate, Pick)> {
+/// Selects a member by the hash of `key`. The Raft log gets a sticky token: with an index, it would use any member with
+/// capacity.
+fn choose_by_hash(group: &GroupTargets, key: &[u8]) -> Option<(CandidateDestination, MemberSelector)> {
     let hash = stable_hash(key);
     let (candidate, index) = nth_member(group.eligible(), |count| hash % count)?;
     Some((
         candidate,
-        if candidate.destination.is_log() { Pick::Sticky(hash >> 32) } else { Pick::Index(index) },
+        if candidate.destination.is_log() {
+            MemberSelector::Sticky(hash >> 32)
+        } else {
+            MemberSelector::Index(index)
+        },
     ))
 }
 
@@ -460,7 +467,7 @@ mod tests {
     use super::*;
 
     fn targets(strategy: SharedStrategy, counts: &[(Destination, u32, u32)]) -> GroupTargets {
-        let candidate = |&(destination, members, online): &(Destination, u32, u32)| Candidate {
+        let candidate = |&(destination, members, online): &(Destination, u32, u32)| CandidateDestination {
             node_key: u64::from(destination.0),
             destination,
             count: GroupCount { members, online },
@@ -476,12 +483,16 @@ mod tests {
         }
     }
 
-    fn run(group: &GroupTargets, times: u64, client_of: impl Fn(u64) -> String) -> Vec<(u16, Pick)> {
-        let (mut picks, mut rng) = (Picks::default(), Rng::new(5));
+    fn run(
+        group: &GroupTargets,
+        times: u64,
+        client_of: impl Fn(u64) -> String,
+    ) -> Vec<(u16, MemberSelector)> {
+        let (mut picks, mut rng) = (LastSelections::default(), Rng::new(5));
         let pick = |n| {
             let client = client_of(n);
-            let publisher = Publisher { client: client.as_bytes(), topic: b"t", token: 9 };
-            choose(group, &publisher, &mut picks, &mut rng).map(|(c, p)| (c.destination.0, p))
+            let publisher = SelectionInput { client: client.as_bytes(), topic: b"t", token: 9 };
+            choose_member(group, &publisher, &mut picks, &mut rng).map(|(c, p)| (c.destination.0, p))
         };
         (0..times).filter_map(pick).collect()
     }
@@ -545,7 +556,7 @@ mod tests {
     #[test]
     fn connected_members_are_picked_before_others() {
         let group = targets(SharedStrategy::Random, &[(Destination(0), 5, 0), (Destination(256), 5, 1)]);
-        assert!(run(&group, 50, |_| "p".into()).iter().all(|s| *s == (256, Pick::Index(0))));
+        assert!(run(&group, 50, |_| "p".into()).iter().all(|s| *s == (256, MemberSelector::Index(0))));
         let nobody = targets(SharedStrategy::Random, &[(Destination(0), 5, 0)]);
         assert_eq!(run(&nobody, 50, |_| "p".into()).len(), 50);
         assert!(run(&targets(SharedStrategy::Random, &[]), 5, |_| "p".into()).is_empty());
@@ -569,11 +580,11 @@ mod tests {
         assert_eq!((sorted, group.members.len()), (vec![1, 2], 5));
         assert_eq!(group.count(true), GroupCount { members: 5, online: 2 });
         assert_eq!(group.count(false), GroupCount { members: 5, online: 5 });
-        let sticky = group.pick(Pick::Sticky(7), false).unwrap();
-        assert_eq!(group.pick(Pick::Sticky(7), false), Some(sticky));
-        assert!(group.after(sticky.session(), false).all(|m| m != sticky));
-        assert_eq!(group.after(sticky.session(), false).count(), 4);
+        let sticky = group.select_member(MemberSelector::Sticky(7), false).unwrap();
+        assert_eq!(group.select_member(MemberSelector::Sticky(7), false), Some(sticky));
+        assert!(group.members_after(sticky.session(), false).all(|m| m != sticky));
+        assert_eq!(group.members_after(sticky.session(), false).count(), 4);
         group.remove(sticky.session());
-        assert_ne!(group.pick(Pick::Sticky(7), false), Some(sticky));
+        assert_ne!(group.select_member(MemberSelector::Sticky(7), false), Some(sticky));
     }
 }

@@ -1,4 +1,5 @@
-//! The wills of evicted clients that neither a session nor the Raft log keeps. Each waits for its client to connect to any node.
+//! Wills of evicted clients that neither a session nor the Raft log stores. A will is cancelled if its client reconnects to
+//! any node in time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,12 +9,12 @@ use mqtt::Now;
 
 use crate::routes::Destination;
 
-/// Wills that a shard takes from its peers, at most. Its own are no more than its connections were.
+/// Maximum number of wills that a shard accepts from peers. The shard's own wills are bounded by its number of connections.
 const WILLS_MAX: usize = 1 << 20;
-/// Wills that are in transit to peers at a time.
+/// Maximum number of wills that are in transit to peers at the same time.
 const IN_TRANSIT_MAX: usize = 1_024;
 
-/// The held wills of a shard. Each has a timer, or is in transit.
+/// The wills of evicted clients that a shard keeps. Each will has a running timer, or is in transit to a peer.
 #[derive(Default)]
 pub(crate) struct HeldWills {
     by_client: BTreeMap<Arc<str>, HeldWill>,
@@ -23,7 +24,7 @@ pub(crate) struct HeldWills {
 
 /// A will that the ACL has allowed.
 pub(crate) struct HeldWill {
-    /// The claim of the connection that has ended.
+    /// Timestamp of the ownership claim of the connection that has ended.
     pub(crate) stamp: Stamp,
     pub(crate) due_at: Now,
     /// The will and its client, as an encoded [`crate::session_log::Header`].
@@ -39,7 +40,7 @@ impl HeldWills {
         self.len() >= WILLS_MAX
     }
 
-    /// Adds a will, unless that of a later connection is here.
+    /// Adds a will, unless the will of a later connection of the same client is already here.
     pub(crate) fn insert(&mut self, client: Arc<str>, will: HeldWill) {
         if self.by_client.get(&client).is_none_or(|known| known.stamp < will.stamp) {
             self.remove(&client);
@@ -48,7 +49,8 @@ impl HeldWills {
         }
     }
 
-    /// Drops the will of a client if `claim` is that of a later connection. Returns the peer to which the will is in transit.
+    /// Drops the will of a client if `claim` belongs to a later connection. Returns the peer to which the will is in
+    /// transit, if any.
     pub(crate) fn cancel(&mut self, client: &str, claim: Stamp) -> Option<Destination> {
         self.by_client.get(client).filter(|will| claim.time > will.stamp.time)?;
         let peer = self.in_transit.get(client).copied();
@@ -57,7 +59,7 @@ impl HeldWills {
     }
 
     /// Returns the next will for a peer, and stops its timer.
-    pub(crate) fn send_next(&mut self, to: Destination) -> Option<(&Arc<str>, &HeldWill)> {
+    pub(crate) fn begin_next_transfer(&mut self, to: Destination) -> Option<(&Arc<str>, &HeldWill)> {
         if self.in_transit.len() >= IN_TRANSIT_MAX {
             return None;
         }
@@ -67,7 +69,7 @@ impl HeldWills {
     }
 
     /// Forgets a will that the peer has taken, or starts its timer again.
-    pub(crate) fn answered(&mut self, client: &str, peer: Destination, is_taken: bool) {
+    pub(crate) fn finish_transfer(&mut self, client: &str, peer: Destination, is_taken: bool) {
         if self.in_transit.get(client) == Some(&peer)
             && let Some((client, will)) = self.remove(client)
             && !is_taken
@@ -76,10 +78,10 @@ impl HeldWills {
         }
     }
 
-    /// Starts the timers of the wills that a lost peer has not confirmed; without one, of all that are in transit.
-    pub(crate) fn take_back_from(&mut self, peer: Option<Destination>) {
+    /// Restarts the timers of the wills that a lost peer has not confirmed. With `None`, does so for all wills in transit.
+    pub(crate) fn abort_transfers_to(&mut self, peer: Option<Destination>) {
         for (client, to) in self.in_transit.clone() {
-            self.answered(&client, peer.unwrap_or(to), false);
+            self.finish_transfer(&client, peer.unwrap_or(to), false);
         }
     }
 

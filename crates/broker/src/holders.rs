@@ -1,8 +1,9 @@
-//! The holders of routes: the persistent sessions behind each filter of a node (ADR 0027). Messages wait for a silent node as long
-//! as one holder of their route can still exist there. The control thread of each node drives one [`Holders`].
+//! The *holders* of a route are the persistent sessions that subscribe to its filter (ADR 0027). Messages are buffered for
+//! an unreachable node as long as one holder of their route may still exist there. Each node's control thread drives one
+//! [`Holders`].
 //!
-//! Each node owns a table with an entry for each such session and for each of its subscriptions. Client ids and filters are hashed,
-//! so an entry has a fixed size. A node that gets the client of a silent node tells the others by a [`Move`].
+//! Each node owns a table with an entry for each such session and for each of its subscriptions. Client ids and filters are
+//! hashed, so an entry has a fixed size. A node that gets a client of an unreachable node announces a [`ClientMove`].
 
 mod absence;
 #[cfg(test)]
@@ -14,50 +15,50 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::frame::Reader;
+use crate::frame::ByteReader;
 use crate::groups::stable_hash;
 use crate::routes::{Change, Destination};
-use crate::sorted::{Keyed, Sorted};
+use crate::sorted::{Keyed, SortedSet};
 use absence::PeerHolders;
 
 /// The first byte of each key. It is not valid UTF-8, so earlier releases do not store the entries.
 const KEY_MARK: u8 = 0xff;
-/// Stands for the filter in the key of a session's own entry. The hash of a filter is odd.
+/// Replaces the filter hash in the key of the entry for a session itself. Real filter hashes are odd, so they are never 0.
 const SESSION: u64 = 0;
 
-/// The holders of this node and of its peers.
+/// The persistent sessions of this node and of its peers, with their subscriptions.
 #[derive(Default)]
 pub struct Holders {
-    own: Sorted<Entry>,
+    own: SortedSet<HolderEntry>,
     peers: BTreeMap<Destination, PeerHolders>,
 }
 
 /// The hash of a client id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Holder(u64);
+pub struct ClientIdHash(u64);
 
-/// A session, or one of its subscriptions.
+/// The key of a table entry: a persistent session, or one of its subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    holder: Holder,
+pub struct HolderKey {
+    holder: ClientIdHash,
     filter: u64,
 }
 
 /// The lifetime of a session. The entries of subscriptions have the default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lifetime {
+pub struct SessionLifetime {
     /// Seconds that the session outlives its connection; `u32::MAX`: it does not expire.
     pub(crate) expiry_secs: u32,
     pub(crate) is_connected: bool,
 }
 
-/// The client of a session on a silent node has connected to another node.
+/// Reports that a client whose session is on an unreachable node has connected to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Move {
-    /// The key of the silent node, see [`Change::NodeKey`].
+pub struct ClientMove {
+    /// The key of the unreachable node, see [`Change::NodeKey`].
     pub(crate) node_key: u64,
-    /// With a filter: the new session has subscribed it. Without: the client has a new session.
-    pub(crate) key: Key,
+    /// If the key has a filter, the new session has subscribed to that filter. Otherwise the client has begun a new session.
+    pub(crate) key: HolderKey,
     /// The older session will end without a merge, so it needs no messages at all.
     pub(crate) ends_older: bool,
 }
@@ -66,48 +67,55 @@ pub struct Move {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HolderChange {
     /// An entry of this node is set or removed.
-    Entry(Key, Option<Lifetime>),
-    Moved(Move),
-    /// More bytes of messages wait for a silent node.
+    Entry(HolderKey, Option<SessionLifetime>),
+    Moved(ClientMove),
+    /// This many more bytes of messages are buffered for an unreachable node.
     Queued(Destination, usize),
 }
 
 /// The part of a [`HolderChange`] that the peers have to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Announcement {
+pub enum HolderAnnouncement {
     /// A change of the owned table.
     Entry { key: [u8; 17], was: Option<[u8; 5]>, is: Option<[u8; 5]> },
-    /// Bytes for [`Holders::peer_moves`] of all running peers. They must not overtake earlier changes of the routes.
-    Move([u8; Move::BYTES]),
+    /// An encoded move for [`Holders::apply_peer_moves`] of all running peers. It must not overtake earlier changes of the
+    /// routes.
+    Move([u8; ClientMove::BYTES]),
 }
 
-/// An entry in 28 bytes.
+/// A table entry for a persistent session or one of its subscriptions, in 28 bytes.
 #[derive(Clone, Copy)]
-struct Entry {
+struct HolderEntry {
     key: [u8; 16],
-    lifetime: Lifetime,
+    lifetime: SessionLifetime,
     /// The second at which this node learned of the entry. The clock of its owner is not used.
     since_secs: u32,
 }
 
 impl Holders {
-    /// Takes a report of a shard.
-    pub fn change(&mut self, change: HolderChange) -> Option<Announcement> {
+    /// Applies a change that a shard has reported. Returns the announcement for the peers, if they need one.
+    pub fn apply_shard_change(&mut self, change: HolderChange) -> Option<HolderAnnouncement> {
         match change {
             HolderChange::Entry(key, is) => {
                 let was = match is {
-                    Some(lifetime) => self.own.replace(Entry { key: key.encode(), lifetime, since_secs: 0 }),
+                    Some(lifetime) => {
+                        self.own.replace(HolderEntry { key: key.encode(), lifetime, since_secs: 0 })
+                    }
                     None => self.own.take(&key.encode()),
                 };
-                let (was, is) = (was.map(|entry| entry.lifetime.encode()), is.map(Lifetime::encode));
-                (was != is).then(|| Announcement::Entry { key: marked(&key.encode()), was, is })
+                let (was, is) = (was.map(|entry| entry.lifetime.encode()), is.map(SessionLifetime::encode));
+                (was != is).then(|| HolderAnnouncement::Entry {
+                    key: with_key_prefix(&key.encode()),
+                    was,
+                    is,
+                })
             }
             HolderChange::Moved(moved) => {
-                self.apply_move(moved);
-                Some(Announcement::Move(moved.encode()))
+                self.record_client_move(moved);
+                Some(HolderAnnouncement::Move(moved.encode()))
             }
             HolderChange::Queued(destination, bytes) => {
-                self.peers.get_mut(&destination)?.queued(bytes);
+                self.peers.get_mut(&destination)?.count_queued_bytes(bytes);
                 None
             }
         }
@@ -116,28 +124,40 @@ impl Holders {
     /// Scans the entries of this node by ascending key, starting after `after`.
     pub fn visit(&self, after: Option<&[u8]>, visit: &mut cluster::VisitEntries<'_>) {
         let from = after.and_then(|key| key.get(1..)).map_or(Bound::Unbounded, Bound::Excluded);
-        let _ = self.own.from(from).all(|entry| visit(&marked(&entry.key), &entry.lifetime.encode()));
+        let _ = self
+            .own
+            .iter_from(from)
+            .all(|entry| visit(&with_key_prefix(&entry.key), &entry.lifetime.encode()));
     }
 
     /// An entry of a peer was set or removed. Malformed entries are ignored.
-    pub fn peer_entry(&mut self, destination: Destination, key: &[u8], value: Option<&[u8]>, now: Now) {
-        let Some(key) = key.strip_prefix(&[KEY_MARK]).and_then(Key::decode) else { return };
-        self.peer(destination).set(key, value.and_then(Lifetime::decode), now);
+    pub fn update_peer_entry(
+        &mut self,
+        destination: Destination,
+        key: &[u8],
+        value: Option<&[u8]>,
+        now: Now,
+    ) {
+        let Some(key) = key.strip_prefix(&[KEY_MARK]).and_then(HolderKey::decode) else { return };
+        self.peer(destination).set(key, value.and_then(SessionLifetime::decode), now);
     }
 
     /// A snapshot of a peer's table begins.
-    pub fn peer_reset(&mut self, destination: Destination) {
+    pub fn begin_peer_snapshot(&mut self, destination: Destination) {
         self.peer(destination).reset();
     }
 
     /// The snapshot of a peer's table is complete.
-    pub fn peer_complete(&mut self, destination: Destination) {
+    pub fn finish_peer_snapshot(&mut self, destination: Destination) {
         self.peer(destination).is_complete = true;
     }
 
-    /// Takes the bytes of one or more [`Announcement::Move`] of a peer.
-    pub fn peer_moves(&mut self, bytes: &[u8]) {
-        bytes.chunks_exact(Move::BYTES).filter_map(Move::decode).for_each(|moved| self.apply_move(moved));
+    /// Applies the bytes of one or more [`HolderAnnouncement::Move`] from a peer.
+    pub fn apply_peer_moves(&mut self, bytes: &[u8]) {
+        bytes
+            .chunks_exact(ClientMove::BYTES)
+            .filter_map(ClientMove::decode)
+            .for_each(|moved| self.record_client_move(moved));
     }
 
     /// Sets the key of a peer's node, see [`Change::NodeKey`].
@@ -145,8 +165,8 @@ impl Holders {
         self.peer(destination).node_key = node_key;
     }
 
-    /// A peer is silent. `filters`: the plain and shared filters of its routes.
-    pub fn peer_silent<'a>(
+    /// Marks a peer as unreachable. `filters` are the plain and shared filters of its routes.
+    pub fn begin_absence<'a>(
         &mut self,
         destination: Destination,
         filters: impl Iterator<Item = &'a Arc<str>>,
@@ -161,21 +181,22 @@ impl Holders {
     }
 
     /// Removes a peer that is no longer a member.
-    pub fn forget(&mut self, destination: Destination) {
+    pub fn remove_peer(&mut self, destination: Destination) {
         self.peers.remove(&destination);
     }
 
-    /// Returns the routes that have lost their last holder since the last call, also by the expiry of sessions.
-    pub fn take_abandoned(&mut self, now: Now) -> Vec<Change> {
+    /// Returns the routes that have lost their last persistent session since the last call, including by session expiry.
+    pub fn take_abandoned_routes(&mut self, now: Now) -> Vec<Change> {
         let mut changes = Vec::new();
         for (&destination, peer) in &mut self.peers {
-            changes
-                .extend(peer.take_abandoned(now).into_iter().map(|key| Change::Abandon { destination, key }));
+            changes.extend(
+                peer.take_abandoned_filters(now).into_iter().map(|key| Change::Abandon { destination, key }),
+            );
         }
         changes
     }
 
-    /// The time at which the next session of a silent node expires.
+    /// The time at which the next session on an unreachable node expires.
     pub fn wake_at(&self) -> Option<Now> {
         self.peers.values().filter_map(PeerHolders::wake_at).min()
     }
@@ -184,25 +205,25 @@ impl Holders {
         self.peers.entry(destination).or_default()
     }
 
-    fn apply_move(&mut self, moved: Move) {
+    fn record_client_move(&mut self, moved: ClientMove) {
         let of_node = self.peers.values_mut().filter(|peer| peer.node_key == moved.node_key);
-        of_node.for_each(|peer| peer.moved(moved));
+        of_node.for_each(|peer| peer.record_client_move(moved));
     }
 }
 
-impl Holder {
-    pub(crate) fn of(client_id: &str) -> Holder {
-        Holder(stable_hash(client_id.as_bytes()))
+impl ClientIdHash {
+    pub(crate) fn from_client_id(client_id: &str) -> ClientIdHash {
+        ClientIdHash(stable_hash(client_id.as_bytes()))
     }
 
-    /// The key of the session itself.
-    pub(crate) fn session(self) -> Key {
-        Key { holder: self, filter: SESSION }
+    /// The key of the entry for the client's session itself.
+    pub(crate) fn session_key(self) -> HolderKey {
+        HolderKey { holder: self, filter: SESSION }
     }
 
-    /// The key of its subscription to a plain filter, `$share/…` or `$queue/…`.
-    pub(crate) fn subscription(self, filter: &str) -> Key {
-        Key { holder: self, filter: filter_hash(filter) }
+    /// The key of the client's subscription to a plain filter, `$share/…` or `$queue/…`.
+    pub(crate) fn subscription_key(self, filter: &str) -> HolderKey {
+        HolderKey { holder: self, filter: filter_hash(filter) }
     }
 }
 
@@ -210,54 +231,54 @@ fn filter_hash(filter: &str) -> u64 {
     stable_hash(filter.as_bytes()) | 1
 }
 
-fn marked(key: &[u8; 16]) -> [u8; 17] {
+fn with_key_prefix(key: &[u8; 16]) -> [u8; 17] {
     let mut bytes = [KEY_MARK; 17];
     bytes[1..].copy_from_slice(key);
     bytes
 }
 
-impl Key {
+impl HolderKey {
     fn encode(self) -> [u8; 16] {
         (u128::from(self.holder.0) << 64 | u128::from(self.filter)).to_be_bytes()
     }
 
-    fn decode(bytes: &[u8]) -> Option<Key> {
-        let mut reader = Reader(bytes);
-        Some(Key { holder: Holder(reader.u64()?), filter: reader.u64()? })
+    fn decode(bytes: &[u8]) -> Option<HolderKey> {
+        let mut reader = ByteReader(bytes);
+        Some(HolderKey { holder: ClientIdHash(reader.u64()?), filter: reader.u64()? })
     }
 }
 
-impl Lifetime {
+impl SessionLifetime {
     fn encode(self) -> [u8; 5] {
         let [a, b, c, d] = self.expiry_secs.to_be_bytes();
         [a, b, c, d, u8::from(self.is_connected)]
     }
 
-    fn decode(bytes: &[u8]) -> Option<Lifetime> {
-        let mut reader = Reader(bytes);
-        Some(Lifetime { expiry_secs: reader.u32()?, is_connected: reader.byte()? != 0 })
+    fn decode(bytes: &[u8]) -> Option<SessionLifetime> {
+        let mut reader = ByteReader(bytes);
+        Some(SessionLifetime { expiry_secs: reader.u32()?, is_connected: reader.byte()? != 0 })
     }
 }
 
-impl Move {
+impl ClientMove {
     /// The length of an encoded move.
     pub const BYTES: usize = 25;
 
-    fn encode(self) -> [u8; Move::BYTES] {
-        let mut bytes = [u8::from(self.ends_older); Move::BYTES];
+    fn encode(self) -> [u8; ClientMove::BYTES] {
+        let mut bytes = [u8::from(self.ends_older); ClientMove::BYTES];
         bytes[..8].copy_from_slice(&self.node_key.to_be_bytes());
         bytes[8..24].copy_from_slice(&self.key.encode());
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Option<Move> {
-        let mut reader = Reader(bytes);
-        let (node_key, key) = (reader.u64()?, Key::decode(reader.take(16)?)?);
-        Some(Move { node_key, key, ends_older: reader.byte()? != 0 })
+    fn decode(bytes: &[u8]) -> Option<ClientMove> {
+        let mut reader = ByteReader(bytes);
+        let (node_key, key) = (reader.u64()?, HolderKey::decode(reader.take(16)?)?);
+        Some(ClientMove { node_key, key, ends_older: reader.byte()? != 0 })
     }
 }
 
-impl Keyed for Entry {
+impl Keyed for HolderEntry {
     fn key(&self) -> &[u8] {
         &self.key
     }

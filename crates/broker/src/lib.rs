@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod byte_chain;
 mod client;
 mod client_info;
 mod counts;
@@ -25,7 +26,6 @@ mod mailbox;
 mod migration;
 mod owner_checks;
 mod ownership;
-mod parcel;
 mod pending;
 mod pending_conn;
 mod permissions;
@@ -54,33 +54,35 @@ mod tickets;
 mod timers;
 mod will;
 
+pub use byte_chain::ByteChain;
 pub use client::ConnId;
-pub use client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
+pub use client_info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
 pub use cluster::Stamp;
 pub use config::{SessionDurability, Zone};
-pub use counts::{DroppedOut, Messages};
-pub use delayed::target as delayed_target;
-pub use drops::{DropReason, Drops, Tally};
-pub use effects::{Effects, Extent, InterestChange, Passing, Pressure, Ticket, Wait};
+pub use counts::{MessageCounts, OutgoingDropCounts};
+pub use delayed::target_topic as delayed_target;
+pub use drops::{DropReason, DropTally, Drops};
+pub use effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
 pub use endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
 pub use event::{
-    Cause, ConnectRequest, Event, EventKind, Interception, NextHop, Profile, SentAs, SessionChange,
-    SubscribedBy,
+    ConnectRequest, ConnectionEndCause, Event, EventKind, Interception, NextHop, Profile, SentPublishFields,
+    SessionChange, SubscribeDetails,
 };
 pub use frame::{
-    has_picks as frame_has_picks, is_regrouped as frame_is_regrouped, message as frame_message,
+    has_picks as frame_has_picks, is_redispatchable as frame_is_regrouped, message as frame_message,
     message_offset as frame_message_offset,
 };
 pub use migration::handoff_client_id;
-pub use parcel::Parcel;
-pub use pending_conn::{ConnInfo, acceptable, fill_mountpoint};
+pub use pending_conn::{ConnInfo, fill_mountpoint, validate_connect};
 pub use profile::OwnedProfile;
-pub use pushes::Moves;
-pub use review::{Postponed, Revision};
+pub use pushes::SessionMoveCounts;
+pub use review::{PostponedMessage, ReviewResult};
 pub use rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
-pub use selection::{Scope, Selection, Selector};
+pub use selection::{Selection, Selector, SelectorScope};
 pub use session_log::{LogEntry, StoredSession, StoredSessions};
 pub use settings::Settings;
-pub use shard::{Eviction, Input, Occupancy, Shard, ShardConfig, assigned_client_id, check_filter};
+pub use shard::{
+    EvictionOptions, Occupancy, PacketInput, Shard, ShardConfig, assigned_client_id, check_filter,
+};
 pub use subscription::Options;
 pub use tickets::Tickets;

@@ -1,27 +1,27 @@
-//! The look-up of targets in the shard's subscriptions and in `Interest`. Its result is used for as long as neither has
-//! changed.
+//! The look-up of a topic's targets in the shard's subscriptions and in `Interest`. The result is cached until either of the
+//! two changes.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::groups::{Candidate, GroupTargets, group_key};
-use crate::routes::{Destination, Interest, Share, shared};
+use crate::groups::{CandidateDestination, GroupTargets, group_key};
+use crate::routes::{Destination, DestinationInterest, Interest, split_shared_filter};
 use crate::subscriptions::Subscriptions;
 use crate::targets::{RouteCache, Targets};
 
-/// Publishers on other nodes for which the destination of their group member is remembered (`sticky`). When there are more, all are
-/// forgotten and choose again.
+/// Maximum number of remote publishers for which the destination of their `sticky` group member is remembered. When there
+/// are more, all entries are dropped and the members are chosen again.
 const STICKY_MAX: usize = 100_000;
 
 /// The versions on which the result of a look-up depends. Never 0.
 #[inline]
-pub(crate) fn versions(subscriptions: &Subscriptions, interest: &Interest) -> (u64, u64) {
+pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interest) -> (u64, u64) {
     (subscriptions.version() + 1, interest.version() + 1)
 }
 
-/// Targets that a shard remembers for several publishers.
-pub(crate) struct SharedTargets {
-    /// The targets of the last topic with many, for its next publisher.
+/// Look-up results that a shard caches for all its publishers together.
+pub(crate) struct ShardTargetCache {
+    /// The targets of the last topic that had many targets, cached for the next publisher to that topic.
     pub(crate) many: Targets,
     /// The routes of the last message that came from another destination or from this node itself.
     pub(crate) relayed: Option<Box<RouteCache>>,
@@ -31,7 +31,7 @@ pub(crate) struct SharedTargets {
 
 impl Subscriptions {
     /// All members of one group by destination, ordered by node and destination.
-    fn members(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
+    fn group_targets(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
         let mut found = GroupTargets {
             key: group_key(name, filter),
             name: name.into(),
@@ -42,7 +42,7 @@ impl Subscriptions {
         if let Some(number) = self.groups.find(name, filter)
             && let Some(group) = self.groups.group(number).filter(|group| group.count(false).members > 0)
         {
-            found.candidates.push(Candidate {
+            found.candidates.push(CandidateDestination {
                 node_key: self.node_key,
                 destination: self.destination,
                 count: group.count(self.rules().connected_first),
@@ -50,9 +50,10 @@ impl Subscriptions {
                 is_absent: false,
             });
         }
-        let others = interest.of_group(name, filter).filter(|share| share.destination != self.destination);
+        let others =
+            interest.group_destinations(name, filter).filter(|share| share.destination != self.destination);
         found.candidates.extend(others.map(|share| self.candidate(&share, interest)));
-        // Messages wait for members out of reach only where there are no others.
+        // Unreachable members are candidates only if there are no reachable members.
         if found.candidates.iter().any(|c| !c.is_absent) {
             found.candidates.retain(|c| !c.is_absent);
         }
@@ -60,10 +61,10 @@ impl Subscriptions {
         found
     }
 
-    fn candidate(&self, share: &Share, interest: &Interest) -> Candidate {
+    fn candidate(&self, share: &DestinationInterest, interest: &Interest) -> CandidateDestination {
         let node_key =
             if share.destination.is_peer() { interest.node_key(share.destination) } else { self.node_key };
-        Candidate {
+        CandidateDestination {
             node_key,
             destination: share.destination,
             count: share.count,
@@ -73,21 +74,21 @@ impl Subscriptions {
     }
 
     /// The members of the group with this key (`$share/<group>/<filter>` or `$queue/<filter>`).
-    pub(crate) fn group(&self, key: &str, interest: &Interest) -> Option<GroupTargets> {
-        let (name, filter) = shared(key)?;
-        Some(self.members(name, filter, interest))
+    pub(crate) fn group_targets_by_key(&self, key: &str, interest: &Interest) -> Option<GroupTargets> {
+        let (name, filter) = split_shared_filter(key)?;
+        Some(self.group_targets(name, filter, interest))
     }
 
-    /// The members of a group on this node. An index counts through its shards in their order.
-    pub(crate) fn group_here(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
-        let mut found = self.members(name, filter, interest);
+    /// The members of a group on this node. A member index runs through the shards in their order.
+    pub(crate) fn local_group_targets(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
+        let mut found = self.group_targets(name, filter, interest);
         found.candidates.retain(|c| !c.destination.is_peer());
         found
     }
 
     /// Looks up the targets of `topic`.
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
-        targets.reset(topic, versions(self, interest));
+        targets.reset(topic, routing_versions(self, interest));
         targets.is_observed = self.selection().may_watch(topic);
         let Targets { own, destinations, absent, groups, has_log, .. } = targets;
         self.index.matches(topic, |_, targets| {
@@ -96,7 +97,7 @@ impl Subscriptions {
                     None => own.push(*target),
                     Some(number) => {
                         if let Some(group) = self.groups.group(number) {
-                            groups.push(self.members(&group.name, &group.filter, interest));
+                            groups.push(self.group_targets(&group.name, &group.filter, interest));
                         }
                     }
                 }
@@ -121,12 +122,12 @@ impl Subscriptions {
             }
             Some(number) => {
                 *has_log |= share.destination.is_log();
-                let name = interest.group(number);
-                // A group comes once for each destination with members, one after the other. A group with members here has been added
-                // above.
+                let name = interest.group_name(number);
+                // `Interest` reports a group once for each destination with members, consecutively. A group with members on
+                // this shard was already added above.
                 let is_known = last.replace(number) == Some(number);
                 if !is_known && self.groups.find(name, filter).is_none() {
-                    groups.push(self.members(name, filter, interest));
+                    groups.push(self.group_targets(name, filter, interest));
                 }
             }
         });
@@ -134,16 +135,16 @@ impl Subscriptions {
     }
 }
 
-impl SharedTargets {
-    pub(crate) fn new() -> SharedTargets {
-        SharedTargets {
+impl ShardTargetCache {
+    pub(crate) fn new() -> ShardTargetCache {
+        ShardTargetCache {
             many: Targets::default(),
             relayed: None,
             sticky: HashMap::with_hasher(FixedState::with_seed(0)),
         }
     }
 
-    /// Replaces `targets` by those of `topic`, unless they still are.
+    /// Replaces `targets` by the targets of `topic`, unless they are already up to date.
     #[inline(always)]
     pub(crate) fn refresh(
         &mut self,
@@ -152,36 +153,36 @@ impl SharedTargets {
         subscriptions: &Subscriptions,
         interest: &Interest,
     ) {
-        if !targets.are_of(topic, versions(subscriptions, interest)) {
-            self.replace(targets, topic, subscriptions, interest);
+        if !targets.are_current_for(topic, routing_versions(subscriptions, interest)) {
+            self.reload_targets(targets, topic, subscriptions, interest);
         }
     }
 
     #[inline(never)]
-    fn replace(
+    fn reload_targets(
         &mut self,
         targets: &mut Targets,
         topic: &str,
         subscriptions: &Subscriptions,
         interest: &Interest,
     ) {
-        if self.many.are_of(topic, versions(subscriptions, interest)) {
+        if self.many.are_current_for(topic, routing_versions(subscriptions, interest)) {
             *targets = std::mem::take(&mut self.many);
         } else {
             subscriptions.look_up(targets, topic, interest);
         }
     }
 
-    /// Keeps the targets of a topic here if they are too many to be kept for each publisher.
+    /// Moves `targets` into this shared cache if they are too many to be cached for each publisher.
     #[inline]
-    pub(crate) fn keep_many(&mut self, targets: &mut Targets) {
-        if targets.are_many() {
+    pub(crate) fn cache_if_large(&mut self, targets: &mut Targets) {
+        if targets.are_too_many_to_cache() {
             self.many = std::mem::take(targets);
         }
     }
 
-    /// The destination of this node where a publisher on another node has its group member so far, if any member is still there.
-    pub(crate) fn sticky_destination(&self, here: &GroupTargets, token: u64) -> Option<Candidate> {
+    /// The local shard that has the `sticky` group member of a remote publisher, if that shard still has an eligible member.
+    pub(crate) fn sticky_destination(&self, here: &GroupTargets, token: u64) -> Option<CandidateDestination> {
         here.eligible_at(*self.sticky.get(&(token ^ here.key))?)
     }
 

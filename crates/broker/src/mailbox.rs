@@ -1,6 +1,6 @@
-//! The mailbox of a session holds the messages for which its window or its connection has no capacity. It is bounded; a full
-//! mailbox drops its oldest message, as in EMQ X 4.4. With priorities each priority has a queue with the whole limit. The
-//! highest priority sends first; after ten times its priority messages the next queue has its turn.
+//! The mailbox of a session queues the messages that do not fit into its inflight window or its connection. A full mailbox
+//! drops its oldest message, as in EMQ X 4.4. With priorities, each priority has its own queue with the whole limit. The
+//! highest priority sends first; a queue of priority N sends up to 10 × N messages before the next queue is served.
 
 mod queue;
 mod wills;
@@ -11,46 +11,47 @@ use config::{DefaultPriority, Zone};
 use mqtt::Message;
 use queue::Queue;
 pub(crate) use wills::ANY_CLIENT;
-use wills::Wills;
+use wills::QueuedWills;
 
-use crate::frame::Publication;
+use crate::frame::PublicationId;
 use crate::subscription::Options;
 
-/// Messages that a queue sends before the next one has its turn, per unit of its priority.
+/// Number of messages that a queue sends per unit of its priority before the next queue is served.
 const TURN: u32 = 10;
 
 /// A message that waits for a session, with the options of its subscription.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedMessage {
-    /// Identifies the message where two sessions of one client have it, see [`crate::publication_marks`]; 0: unknown, or of a
-    /// shared group outside a handoff.
-    pub(crate) publication: Publication,
+    /// Identifies the message when two sessions of one client have it, see [`crate::publication_marks`]. It is 0 if unknown,
+    /// and for a message of a shared group outside a handoff.
+    pub(crate) publication: PublicationId,
     pub(crate) message: Message,
     /// The subscription's options, where `qos` is already the QoS of this delivery and
     /// `retain_as_published` its retain flag. See [`Options::pack`].
     pub(crate) options: u32,
-    /// The tag of the shared group whose member got it; 0: a plain subscription.
+    /// The tag of the shared group through which the session got the message; 0 for a non-shared subscription.
     pub(crate) group: u32,
 }
 
-/// Retained messages that a new subscription is still owed.
+/// The pending delivery of retained messages to a new subscription.
 #[derive(Clone, Debug)]
-pub(crate) struct Replay {
+pub(crate) struct RetainedReplay {
     pub(crate) filter: Box<str>,
     pub(crate) options: Options,
-    /// The last topic that was searched.
+    /// The last topic that was searched. The search for retained messages continues after it.
     pub(crate) after: Option<Box<str>>,
 }
 
 impl QueuedMessage {
     pub(crate) fn new(message: Message, options: Options, group: u32) -> QueuedMessage {
-        QueuedMessage { publication: Publication::default(), message, options: options.pack(), group }
+        QueuedMessage { publication: PublicationId::default(), message, options: options.pack(), group }
     }
 
-    /// Forgets the publication of a shared group's message. It would hide the same publication for a plain subscription.
-    pub(crate) fn for_mailbox(mut self) -> QueuedMessage {
+    /// Clears the publication id of a shared group's message. Otherwise the copy for a non-shared subscription would count
+    /// as a duplicate.
+    pub(crate) fn clear_id_if_shared(mut self) -> QueuedMessage {
         if self.group != 0 {
-            self.publication = Publication::default();
+            self.publication = PublicationId::default();
         }
         self
     }
@@ -62,128 +63,133 @@ impl QueuedMessage {
 
 /// The bounded queue of a session. A mailbox that never had to keep anything takes eight bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Mailbox(Option<Box<Contents>>);
+pub(crate) struct Mailbox(Option<Box<MailboxContents>>);
 
 #[derive(Debug, Default)]
-struct Contents {
-    /// All messages where the zone has no priorities; else retained messages for new subscriptions, which go first.
+struct MailboxContents {
+    /// All messages if the zone has no priorities. Otherwise only retained messages for new subscriptions, which are sent
+    /// first.
     plain: Queue<QueuedMessage>,
-    ranked: Option<Box<Ranked>>,
+    ranked: Option<Box<PriorityQueues>>,
     /// QoS 0 messages in all queues.
     qos0: usize,
     /// Bytes of the messages in all queues.
     bytes: usize,
     dropped: u64,
-    /// Messages by which a queue may exceed its limit, until the mailbox has been empty.
+    /// Number of messages by which a queue may exceed its limit. It is reset once the mailbox has been empty.
     allowance: u16,
-    /// Messages of a replicated session that are only in the Raft log, and whether new ones of QoS 0 have to wait for them.
+    /// Number of messages of a replicated session that are only in the Raft log. With `holds_qos0`, new QoS 0 messages wait
+    /// for them.
     elsewhere: u32,
     holds_qos0: bool,
-    /// Retained messages that new subscriptions are still owed.
-    replays: VecDeque<Replay>,
-    wills: Option<Box<Wills>>,
+    /// Pending deliveries of retained messages to new subscriptions.
+    replays: VecDeque<RetainedReplay>,
+    wills: Option<Box<QueuedWills>>,
 }
 
 /// The queues of a zone with priorities.
 #[derive(Debug, Default)]
-struct Ranked {
-    /// By priority, the highest first.
+struct PriorityQueues {
+    /// One queue for each priority, the highest priority first.
     queues: Vec<(u32, Queue<QueuedMessage>)>,
-    /// The queue whose turn it is, and how many it may still send.
+    /// The priority of the queue that is being served, and the number of messages that this queue may still send.
     turn: Option<(u32, u32)>,
 }
 
 /// The result of [`Mailbox::push`].
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Pushed {
+pub(crate) enum PushOutcome {
     Kept,
-    /// This message was dropped: the oldest one, or the new one if too many wait for wills.
+    /// The message that was dropped: the oldest in the queue, or the new message if too many are already queued behind
+    /// wills.
     Displaced(Message),
     /// The zone keeps no QoS 0 messages for clients that are not connected.
     Refused(Message),
 }
 
 impl Mailbox {
-    /// Keeps a message. `is_connected`: QoS 0 messages wait too, as the client is only slow.
-    pub(crate) fn push(&mut self, queued: QueuedMessage, zone: &Zone, is_connected: bool) -> Pushed {
-        if self.refuses_follower(&queued) {
+    /// Queues a message. If `is_connected`, QoS 0 messages are always queued too, as the client is only slow.
+    pub(crate) fn push(&mut self, queued: QueuedMessage, zone: &Zone, is_connected: bool) -> PushOutcome {
+        if self.is_over_will_queue_limit(&queued) {
             self.count_dropped();
-            return Pushed::Displaced(queued.message);
+            return PushOutcome::Displaced(queued.message);
         }
         let contents = self.0.get_or_insert_default();
         if queued.options().qos == 0 && !zone.mqueue_store_qos0 && !is_connected {
             contents.dropped += 1;
-            return Pushed::Refused(queued.message);
+            return PushOutcome::Refused(queued.message);
         }
         if contents.bytes == 0 {
             contents.allowance = 0;
         }
-        contents.count_in(&queued);
+        contents.account_added(&queued);
         let allowance = contents.allowance();
         let queue = contents.append(queued, zone);
         if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(allowance)) {
-            return Pushed::Kept;
+            return PushOutcome::Kept;
         }
-        let Some(oldest) = queue.pop_front() else { return Pushed::Kept };
-        contents.count_out(&oldest);
+        let Some(oldest) = queue.pop_front() else { return PushOutcome::Kept };
+        contents.account_removed(&oldest);
         contents.dropped += 1;
-        Pushed::Displaced(oldest.message)
+        PushOutcome::Displaced(oldest.message)
     }
 
-    /// Keeps a message that the session had on another node or before a restart. The limits may have been higher then.
+    /// Queues a message that the session had on another node or before a restart. Limits are not checked, as they may have
+    /// been higher.
     pub(crate) fn push_restored(&mut self, queued: QueuedMessage, zone: &Zone) {
         let contents = self.0.get_or_insert_default();
-        contents.count_in(&queued);
+        contents.account_added(&queued);
         contents.append(queued, zone);
     }
 
-    /// Lets the queued messages go before all later ones. With other priorities, newer messages of a topic could overtake them.
-    pub(crate) fn fix_order(&mut self) {
+    /// Puts the queued messages before all later messages. After a change of priorities, newer messages of a topic could
+    /// overtake them.
+    pub(crate) fn freeze_order(&mut self) {
         if let Some(contents) = &mut self.0 {
-            contents.end_ranking();
+            contents.flatten_priority_queues();
         }
     }
 
-    /// Raises the limit for a message that another member of a shared group has left. Whole queues come at once then, so the
-    /// usual limit would drop messages however fast the client is.
+    /// Raises the limit by one for a message taken over from a member that has left a shared group. Whole queues arrive at
+    /// once then, so the usual limit would drop messages however fast the client is.
     pub(crate) fn allow_inherited(&mut self) {
         if let Some(contents) = &mut self.0 {
             contents.allowance = contents.allowance.saturating_add(1);
         }
     }
 
-    /// Adds a message that displaces none and is not refused. The caller has to check the capacity.
+    /// Adds a message without checking any limit. The caller has to check the capacity.
     pub(crate) fn push_unchecked(&mut self, queued: QueuedMessage) {
         let contents = self.0.get_or_insert_default();
-        contents.count_in(&queued);
+        contents.account_added(&queued);
         contents.plain.push_back(queued);
     }
 
-    /// True if a message of that topic would displace none.
+    /// True if a new message with this topic fits without dropping another message.
     pub(crate) fn has_capacity(&self, topic: &str, zone: &Zone) -> bool {
         let (Some(contents), Some(max)) = (&self.0, zone.max_mqueue_len) else { return true };
         let max = max.saturating_add(contents.allowance());
         if zone.mqueue_priorities.is_empty() {
             return contents.plain.len() < max;
         }
-        let priority = priority(topic, zone);
+        let priority = topic_priority(topic, zone);
         let own = contents.ranked.iter().flat_map(|ranked| &ranked.queues).find(|(p, _)| *p == priority);
         own.is_none_or(|(_, queue)| queue.len() < max)
     }
 
-    /// The message that one of that topic would displace.
+    /// The queued message that would be dropped to make space for a new message with this topic.
     pub(crate) fn displaced_by(&self, topic: &str, zone: &Zone) -> Option<&QueuedMessage> {
         let contents = self.0.as_ref().filter(|_| !self.has_capacity(topic, zone))?;
         if zone.mqueue_priorities.is_empty() {
             return contents.plain.front();
         }
-        let priority = priority(topic, zone);
+        let priority = topic_priority(topic, zone);
         let queues = contents.ranked.as_ref()?.queues.iter();
         queues.filter(|(own, _)| *own == priority).find_map(|(_, queue)| queue.front())
     }
 
     /// The next message, without taking it.
-    pub(crate) fn next(&self) -> Option<&QueuedMessage> {
+    pub(crate) fn peek(&self) -> Option<&QueuedMessage> {
         let contents = self.0.as_ref()?;
         let ranked = || contents.ranked.as_ref().and_then(|ranked| ranked.next());
         contents.plain.front().or_else(ranked)
@@ -197,7 +203,7 @@ impl Mailbox {
             Some(ranked) => contents.plain.pop_front().or_else(|| ranked.pop()),
             None => contents.plain.pop_front(),
         }?;
-        contents.count_out(&queued);
+        contents.account_removed(&queued);
         Some(queued)
     }
 
@@ -206,12 +212,12 @@ impl Mailbox {
         self.0.as_ref().map_or(0, |contents| contents.bytes)
     }
 
-    /// Messages that were dropped as there was no capacity, or that were not kept.
-    pub(crate) fn dropped(&self) -> u64 {
+    /// Number of messages that were dropped because the mailbox was full, or that were refused.
+    pub(crate) fn dropped_count(&self) -> u64 {
         self.0.as_ref().map_or(0, |contents| contents.dropped)
     }
 
-    /// Counts a message that was dropped before it came here.
+    /// Counts a message that was dropped before it reached the mailbox.
     pub(crate) fn count_dropped(&mut self) {
         self.0.get_or_insert_default().dropped += 1;
     }
@@ -228,17 +234,18 @@ impl Mailbox {
             contents.ranked.iter_mut().flat_map(|ranked| ranked.queues.iter_mut().map(|(_, queue)| queue));
         let queues = std::iter::once(&mut contents.plain).chain(ranked);
         let taken: Vec<QueuedMessage> = queues.flat_map(|queue| queue.extract(&matches)).collect();
-        taken.iter().for_each(|queued| contents.count_out(queued));
+        taken.iter().for_each(|queued| contents.account_removed(queued));
         taken
     }
 
-    /// True if QoS 0 messages wait, which later ones must not overtake.
+    /// True if QoS 0 messages are queued that later QoS 0 messages must not overtake.
     pub(crate) fn has_qos0(&self) -> bool {
-        let behind_wills = |contents: &Contents| contents.wills.as_ref().map_or(0, |wills| wills.followers);
+        let behind_wills =
+            |contents: &MailboxContents| contents.wills.as_ref().map_or(0, |wills| wills.followers);
         self.0.as_ref().is_some_and(|contents| contents.qos0 > behind_wills(contents) || contents.holds_qos0)
     }
 
-    /// False if no new message of QoS 0 has to wait.
+    /// A quick check: false if a new QoS 0 message certainly need not be queued behind other messages.
     #[inline]
     pub(crate) fn may_hold_qos0(&self) -> bool {
         self.0
@@ -246,43 +253,43 @@ impl Mailbox {
             .is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0 || contents.wills.is_some())
     }
 
-    /// The same without those in the Raft log.
-    pub(crate) fn has_own_qos0(&self) -> bool {
+    /// True if QoS 0 messages are queued in memory. Messages that are only in the Raft log are not considered.
+    pub(crate) fn has_qos0_in_memory(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.qos0 > 0)
     }
 
     /// True if older messages of QoS 0 may still come from the Raft log.
-    pub(crate) fn holds_qos0(&self) -> bool {
+    pub(crate) fn awaits_qos0_from_log(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.holds_qos0)
     }
 
-    pub(crate) fn set_elsewhere(&mut self, messages: usize, holds_qos0: bool) {
+    pub(crate) fn set_raft_log_backlog(&mut self, messages: usize, holds_qos0: bool) {
         if self.0.is_some() || messages > 0 {
             let contents = self.0.get_or_insert_default();
             (contents.elsewhere, contents.holds_qos0) = (messages.try_into().unwrap_or(u32::MAX), holds_qos0);
         }
     }
 
-    /// The messages that wait here and in the Raft log.
-    pub(crate) fn waiting(&self) -> usize {
+    /// The number of messages that are queued in memory and in the Raft log.
+    pub(crate) fn total_queued(&self) -> usize {
         self.len() + self.0.as_ref().map_or(0, |contents| contents.elsewhere as usize)
     }
 
-    /// Drops the oldest message of the lowest priority if there are more bytes than `max`, unless it is the only one.
-    pub(crate) fn drop_above(&mut self, max: u64) -> Option<Message> {
-        let is_above = (self.bytes() - self.followers().1) as u64 > max && self.len() > 1;
+    /// Drops the oldest message of the lowest priority if the mailbox has more than `max` bytes and more than one message.
+    pub(crate) fn drop_oldest_if_above(&mut self, max: u64) -> Option<Message> {
+        let is_above = (self.bytes() - self.queued_behind_wills().1) as u64 > max && self.len() > 1;
         let contents = self.0.as_mut().filter(|_| is_above)?;
         let ranked = contents
             .ranked
             .iter_mut()
             .flat_map(|ranked| ranked.queues.iter_mut().rev().map(|(_, queue)| queue));
         let oldest = ranked.chain([&mut contents.plain]).find_map(Queue::pop_front)?;
-        contents.count_out(&oldest);
+        contents.account_removed(&oldest);
         contents.dropped += 1;
         Some(oldest.message)
     }
 
-    /// True if neither messages nor replays wait.
+    /// True if the mailbox has no allocated state, and so has no messages and no pending retained messages.
     pub(crate) fn is_unused(&self) -> bool {
         self.0.is_none()
     }
@@ -300,19 +307,19 @@ impl Mailbox {
         self.0.iter().flat_map(|contents| contents.queues().flat_map(Queue::iter))
     }
 
-    /// Retained messages that new subscriptions are still owed, the oldest first.
-    pub(crate) fn replays(&self) -> impl Iterator<Item = &Replay> {
+    /// The pending deliveries of retained messages to new subscriptions, the oldest first.
+    pub(crate) fn replays(&self) -> impl Iterator<Item = &RetainedReplay> {
         self.0.iter().flat_map(|contents| &contents.replays)
     }
 
-    /// The same, to be changed. Replays do not count as messages.
-    pub(crate) fn replays_mut(&mut self) -> &mut VecDeque<Replay> {
+    /// The pending deliveries of retained messages, mutably. They do not count as queued messages.
+    pub(crate) fn replays_mut(&mut self) -> &mut VecDeque<RetainedReplay> {
         &mut self.0.get_or_insert_default().replays
     }
 
-    /// Notes that a new subscription is owed the retained messages. A client that subscribes again and again without reading
-    /// keeps one replay for each filter.
-    pub(crate) fn add_replay(&mut self, replay: Replay, subscriptions: usize) {
+    /// Records that a new subscription must get the retained messages. If a client subscribes again and again without
+    /// reading, only one replay is kept for each filter.
+    pub(crate) fn add_replay(&mut self, replay: RetainedReplay, subscriptions: usize) {
         let replays = self.replays_mut();
         replays.push_back(replay);
         if replays.len() > 2 * subscriptions + 64 {
@@ -327,7 +334,7 @@ impl Mailbox {
         }
     }
 
-    /// Drops the replays of a subscription that has ended.
+    /// Cancels the pending delivery of retained messages for a subscription that has ended.
     pub(crate) fn end_replays(&mut self, filter: &str) {
         if let Some(contents) = &mut self.0 {
             contents.replays.retain(|replay| *replay.filter != *filter);
@@ -342,15 +349,15 @@ impl Mailbox {
         match &mut self.0 {
             Some(contents) if contents.elsewhere > 0 => {}
             Some(contents) if contents.dropped > 0 => {
-                **contents = Contents { dropped: contents.dropped, ..Contents::default() }
+                **contents = MailboxContents { dropped: contents.dropped, ..MailboxContents::default() }
             }
             contents => *contents = None,
         }
     }
 }
 
-impl Contents {
-    /// Messages by which a queue may exceed its limit.
+impl MailboxContents {
+    /// Number of messages by which a queue may exceed its limit.
     fn allowance(&self) -> usize {
         usize::from(self.allowance) + self.wills.as_ref().map_or(0, |wills| wills.followers)
     }
@@ -359,11 +366,11 @@ impl Contents {
     #[inline(always)]
     fn append(&mut self, queued: QueuedMessage, zone: &Zone) -> &mut Queue<QueuedMessage> {
         let queue = if zone.mqueue_priorities.is_empty() {
-            // The client's last zone had priorities: messages that have waited since go first.
-            self.end_ranking();
+            // If the client's previous zone had priorities, the messages from its priority queues go first.
+            self.flatten_priority_queues();
             &mut self.plain
         } else {
-            let priority = priority(queued.message.view().topic, zone);
+            let priority = topic_priority(queued.message.view().topic, zone);
             self.ranked.get_or_insert_default().queue(priority)
         };
         queue.push_back(queued);
@@ -371,7 +378,7 @@ impl Contents {
     }
 
     #[inline(always)]
-    fn end_ranking(&mut self) {
+    fn flatten_priority_queues(&mut self) {
         let mut ranked = self.ranked.take();
         while let Some(older) = ranked.as_mut().and_then(|ranked| ranked.pop()) {
             self.plain.push_back(older);
@@ -383,24 +390,24 @@ impl Contents {
         std::iter::once(&self.plain).chain(ranked)
     }
 
-    fn count_in(&mut self, queued: &QueuedMessage) {
+    fn account_added(&mut self, queued: &QueuedMessage) {
         self.qos0 += usize::from(queued.options().qos == 0);
         self.bytes += queued.message.as_bytes().len();
         if let Some(wills) = &mut self.wills {
-            wills.count_in(queued);
+            wills.account_added(queued);
         }
     }
 
-    fn count_out(&mut self, queued: &QueuedMessage) {
+    fn account_removed(&mut self, queued: &QueuedMessage) {
         self.qos0 -= usize::from(queued.options().qos == 0);
         self.bytes -= queued.message.as_bytes().len();
         if let Some(wills) = &mut self.wills {
-            wills.count_out(queued);
+            wills.account_removed(queued);
         }
     }
 }
 
-impl Ranked {
+impl PriorityQueues {
     fn queue(&mut self, priority: u32) -> &mut Queue<QueuedMessage> {
         let at = match self.queues.binary_search_by(|(p, _)| priority.cmp(p)) {
             Ok(at) => at,
@@ -413,17 +420,17 @@ impl Ranked {
     }
 
     fn next(&self) -> Option<&QueuedMessage> {
-        self.next_at().and_then(|(at, _)| self.queues[at].1.front())
+        self.next_queue().and_then(|(at, _)| self.queues[at].1.front())
     }
 
     fn pop(&mut self) -> Option<QueuedMessage> {
-        let (at, left) = self.next_at()?;
+        let (at, left) = self.next_queue()?;
         self.turn = Some((self.queues[at].0, left - 1));
         self.queues[at].1.pop_front()
     }
 
-    /// The queue that sends next, and how many messages it may send in this turn.
-    fn next_at(&self) -> Option<(usize, u32)> {
+    /// The index of the queue that sends next, and the number of messages that it may still send in this round.
+    fn next_queue(&self) -> Option<(usize, u32)> {
         let filled = |at: &usize| !self.queues[*at].1.is_empty();
         let first = (0..self.queues.len()).find(filled)?;
         let current = self.turn.and_then(|(p, left)| {
@@ -432,7 +439,7 @@ impl Ranked {
         });
         Some(match current {
             Some((at, left)) if left > 0 => (at, left),
-            // Its turn is over: the next queue that is not empty, after the last one the first again.
+            // The current queue has used its share. Take the next queue that is not empty, wrapping around after the last.
             Some((at, _)) => {
                 let next = (at + 1..self.queues.len()).find(filled).unwrap_or(first);
                 (next, self.queues[next].0.saturating_mul(TURN).max(1))
@@ -442,7 +449,7 @@ impl Ranked {
     }
 }
 
-fn priority(topic: &str, zone: &Zone) -> u32 {
+fn topic_priority(topic: &str, zone: &Zone) -> u32 {
     let own = zone.mqueue_priorities.iter().find(|(t, _)| t == topic).map(|(_, p)| u32::from(*p));
     own.unwrap_or(match zone.mqueue_default_priority {
         DefaultPriority::Highest => u32::MAX,
@@ -479,17 +486,17 @@ mod tests {
     fn a_full_mailbox_drops_its_oldest_message() {
         let zone = Zone { max_mqueue_len: Some(2), ..Zone::default() };
         let mut mailbox = Mailbox::default();
-        assert_eq!(mailbox.push(queued("t", "1", 0), &zone, false), Pushed::Kept);
-        assert_eq!(mailbox.push(queued("t", "2", 1), &zone, false), Pushed::Kept);
+        assert_eq!(mailbox.push(queued("t", "1", 0), &zone, false), PushOutcome::Kept);
+        assert_eq!(mailbox.push(queued("t", "2", 1), &zone, false), PushOutcome::Kept);
         assert!(mailbox.has_qos0());
         assert_eq!(
             mailbox.push(queued("t", "3", 1), &zone, false),
-            Pushed::Displaced(queued("t", "1", 0).message)
+            PushOutcome::Displaced(queued("t", "1", 0).message)
         );
         assert!(!mailbox.has_qos0());
-        assert_eq!(mailbox.next().map(|l| l.message.payload().to_vec()), Some(b"2".to_vec()));
+        assert_eq!(mailbox.peek().map(|l| l.message.payload().to_vec()), Some(b"2".to_vec()));
         assert_eq!((mailbox.len(), all(&mut mailbox)), (2, vec!["2".into(), "3".into()]));
-        assert!(mailbox.is_empty() && mailbox.dropped() == 1);
+        assert!(mailbox.is_empty() && mailbox.dropped_count() == 1);
     }
 
     #[test]
@@ -498,10 +505,10 @@ mod tests {
         let mut mailbox = Mailbox::default();
         assert_eq!(
             mailbox.push(queued("t", "0", 0), &zone, false),
-            Pushed::Refused(queued("t", "0", 0).message)
+            PushOutcome::Refused(queued("t", "0", 0).message)
         );
         for n in 0..5000 {
-            assert_eq!(mailbox.push(queued("t", &n.to_string(), 1), &zone, false), Pushed::Kept);
+            assert_eq!(mailbox.push(queued("t", &n.to_string(), 1), &zone, false), PushOutcome::Kept);
         }
         assert_eq!(mailbox.len(), 5000);
     }
@@ -523,7 +530,11 @@ mod tests {
         for _ in 0..31 {
             mailbox.push(queued("high", "h", 1), &zone, false);
         }
-        assert_eq!((mailbox.dropped(), mailbox.iter().count()), (1, 54), "each priority has the whole limit");
+        assert_eq!(
+            (mailbox.dropped_count(), mailbox.iter().count()),
+            (1, 54),
+            "each priority has the whole limit"
+        );
         let order = all(&mut mailbox).concat();
         let expected = format!("{}{}o{}{}o", "h".repeat(20), "l".repeat(10), "h".repeat(10), "l".repeat(2));
         assert!(order.starts_with(&expected), "{order}");
@@ -564,10 +575,10 @@ mod tests {
         let mut mailbox = Mailbox::default();
         for n in 0..20 {
             mailbox.push(queued("low", &n.to_string(), 1), &zone, false);
-            assert_eq!((mailbox.next().is_some(), mailbox.len()), (true, 1));
+            assert_eq!((mailbox.peek().is_some(), mailbox.len()), (true, 1));
         }
         mailbox.push(queued("high", "h", 1), &zone, false);
-        assert_eq!(mailbox.next().map(|l| l.message.payload().to_vec()), Some(b"h".to_vec()));
+        assert_eq!(mailbox.peek().map(|l| l.message.payload().to_vec()), Some(b"h".to_vec()));
         assert_eq!(all(&mut mailbox), ["h", "19"]);
     }
 
@@ -577,7 +588,7 @@ mod tests {
         for n in 0..1000 {
             let options = Options { identifier: n, ..Options::default() };
             let filter = if n % 2 == 0 { "a" } else { "b" };
-            mailbox.add_replay(Replay { filter: filter.into(), options, after: None }, 2);
+            mailbox.add_replay(RetainedReplay { filter: filter.into(), options, after: None }, 2);
         }
         let owed: Vec<u32> = mailbox.replays().map(|replay| replay.options.identifier).collect();
         assert!(owed.len() <= 68 && owed.ends_with(&[998, 999]), "{owed:?}");

@@ -5,12 +5,12 @@
 use cluster::Stamp;
 use mqtt::Message;
 
-use crate::client::{Arriving, ArrivingStep, Fetching, SessionRequest};
+use crate::byte_chain::ByteChain;
+use crate::client::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
 use crate::effects::Effects;
-use crate::frame::{Publication, Reader, put_bytes, put_text};
-use crate::mailbox::{QueuedMessage, Replay};
-use crate::ownership::Admission;
-use crate::parcel::Parcel;
+use crate::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use crate::mailbox::{QueuedMessage, RetainedReplay};
+use crate::ownership::TakeoverDecision;
 use crate::routes::Destination;
 use crate::subscription::Options;
 
@@ -20,7 +20,7 @@ const GIVE: u8 = 2;
 const SETTLED: u8 = 3;
 const LATE: u8 = 4;
 const ASK_FOR: u8 = 5;
-// Only nodes that have answered as recipients get the following kinds (ADR 0045).
+// The following kinds are sent only to nodes that have agreed to receive sessions (ADR 0045).
 const OFFER: u8 = 6;
 const OFFER_DECLINED: u8 = 7;
 const WILL: u8 = 8;
@@ -28,7 +28,7 @@ const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
 // Earlier releases ignore this kind.
 const WILL_PUBLISHED: u8 = 11;
-// Only a node that has asked about an owner gets this kind.
+// This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
 
 /// Stands for a timer that is not set.
@@ -37,7 +37,7 @@ const NO_TIMER: u64 = u64::MAX;
 /// The part of a session that outlives its connection.
 #[derive(Debug, Default)]
 pub(crate) struct MovingSession {
-    /// Milliseconds since 1970.
+    /// The creation time of the session, in milliseconds since 1970.
     pub(crate) created_at: u64,
     /// Seconds that the session outlives its connection; `u32::MAX`: it does not expire.
     pub(crate) expiry_secs: u32,
@@ -45,33 +45,34 @@ pub(crate) struct MovingSession {
     pub(crate) subscriptions: Vec<(String, u32)>,
     /// Messages of the mailbox, in order.
     pub(crate) messages: Vec<QueuedMessage>,
-    /// The window, in the encoding of `mqtt`.
+    /// The inflight window, in the encoding of the crate `mqtt`.
     pub(crate) inflight: Vec<u8>,
     /// The will and the seconds of its delay.
     pub(crate) will: Option<(Message, u32)>,
-    /// Retained messages that its subscriptions are still owed.
-    pub(crate) replays: Vec<Replay>,
-    /// See [`crate::publication_marks`].
-    pub(crate) marks: Vec<Publication>,
-    /// See [`crate::publication_marks::MigrationDedup::received`]. The first releases know neither this nor the next field.
-    pub(crate) received: Vec<Publication>,
-    /// See [`crate::client::Info::discards_older`].
+    /// Pending deliveries of retained messages to the session's subscriptions.
+    pub(crate) replays: Vec<RetainedReplay>,
+    /// The last publication id that the old node has seen from each shard, see [`crate::publication_marks`].
+    pub(crate) marks: Vec<PublicationId>,
+    /// See [`crate::publication_marks::MigrationDedup::received_publications`]. The first releases lack this field and the
+    /// next.
+    pub(crate) received: Vec<PublicationId>,
+    /// See [`crate::client::LatestConnection::discards_older`].
     pub(crate) discards_older: bool,
 }
 
 impl MovingSession {
-    /// The session as [`HandoffMessage::Give`].
-    pub(crate) fn give(&self, client: &str, request: u64) -> Parcel {
-        let mut parcel = Parcel::from(HandoffMessage::Give(Some(&[])).encode(client, request));
-        let start = parcel.size();
-        self.encode(&mut parcel);
-        let length = (parcel.size() - start) as u32;
-        parcel.own[start - size_of::<u32>()..start].copy_from_slice(&length.to_be_bytes());
-        parcel
+    /// Encodes the session as a [`HandoffMessage::Give`].
+    pub(crate) fn encode_as_handoff(&self, client: &str, request: u64) -> ByteChain {
+        let mut chain = ByteChain::from(HandoffMessage::Give(Some(&[])).encode(client, request));
+        let start = chain.size();
+        self.encode(&mut chain);
+        let length = (chain.size() - start) as u32;
+        chain.own[start - size_of::<u32>()..start].copy_from_slice(&length.to_be_bytes());
+        chain
     }
 
-    fn encode(&self, parcel: &mut Parcel) {
-        let out = &mut parcel.own;
+    fn encode(&self, chain: &mut ByteChain) {
+        let out = &mut chain.own;
         out.push(VERSION);
         out.extend_from_slice(&self.created_at.to_be_bytes());
         out.extend_from_slice(&self.expiry_secs.to_be_bytes());
@@ -80,8 +81,8 @@ impl MovingSession {
             put_text(out, filter);
             out.extend_from_slice(&options.to_be_bytes());
         }
-        encode_messages(parcel, &self.messages);
-        let out = &mut parcel.own;
+        encode_messages(chain, &self.messages);
+        let out = &mut chain.own;
         put_bytes(out, &self.inflight);
         match &self.will {
             None => out.push(0),
@@ -92,10 +93,10 @@ impl MovingSession {
             }
         }
         out.extend_from_slice(&(self.replays.len() as u32).to_be_bytes());
-        for Replay { filter, options, after } in &self.replays {
+        for RetainedReplay { filter, options, after } in &self.replays {
             put_text(out, filter);
             out.extend_from_slice(&options.pack().to_be_bytes());
-            // Empty stands for none: no topic is empty.
+            // An empty text stands for `None`, as no topic is empty.
             put_text(out, after.as_deref().unwrap_or_default());
         }
         out.extend_from_slice(&(self.marks.len() as u32).to_be_bytes());
@@ -111,7 +112,7 @@ impl MovingSession {
 
     /// `None`: these bytes are not a session.
     pub(crate) fn decode(bytes: &[u8]) -> Option<MovingSession> {
-        let mut reader = Reader(bytes);
+        let mut reader = ByteReader(bytes);
         if reader.byte()? != VERSION {
             return None;
         }
@@ -131,42 +132,42 @@ impl MovingSession {
         for _ in 0..reader.u32()? {
             let (filter, options) = (reader.text()?.into(), Options::unpack(reader.u32()?));
             let after = reader.text()?;
-            session.replays.push(Replay {
+            session.replays.push(RetainedReplay {
                 filter,
                 options,
                 after: (!after.is_empty()).then(|| after.into()),
             });
         }
         for _ in 0..reader.u32()? {
-            session.marks.push(Publication(reader.u64()?));
+            session.marks.push(PublicationId(reader.u64()?));
         }
         // The first releases end here. Bytes that later releases append are skipped.
         if reader.0.is_empty() {
             return Some(session);
         }
         for _ in 0..reader.u32()? {
-            session.received.push(Publication(reader.u64()?));
+            session.received.push(PublicationId(reader.u64()?));
         }
         session.discards_older = reader.byte()? != 0;
         Some(session)
     }
 }
 
-fn encode_messages(parcel: &mut Parcel, messages: &[QueuedMessage]) {
-    parcel.own.extend_from_slice(&(messages.len() as u32).to_be_bytes());
+fn encode_messages(chain: &mut ByteChain, messages: &[QueuedMessage]) {
+    chain.own.extend_from_slice(&(messages.len() as u32).to_be_bytes());
     for queued in messages {
-        let out = &mut parcel.own;
+        let out = &mut chain.own;
         out.extend_from_slice(&queued.publication.0.to_be_bytes());
         out.extend_from_slice(&queued.group.to_be_bytes());
         out.extend_from_slice(&queued.options.to_be_bytes());
-        parcel.put_message(&queued.message);
+        chain.put_message(&queued.message);
     }
 }
 
-fn decode_messages(reader: &mut Reader<'_>) -> Option<Vec<QueuedMessage>> {
+fn decode_messages(reader: &mut ByteReader<'_>) -> Option<Vec<QueuedMessage>> {
     let mut messages = Vec::new();
     for _ in 0..reader.u32()? {
-        let publication = Publication(reader.u64()?);
+        let publication = PublicationId(reader.u64()?);
         let group = reader.u32()?;
         let options = reader.u32()?;
         messages.push(QueuedMessage {
@@ -182,36 +183,38 @@ fn decode_messages(reader: &mut Reader<'_>) -> Option<Vec<QueuedMessage>> {
 /// A message between the home shards of a client id on two nodes.
 #[derive(Debug)]
 pub(crate) enum HandoffMessage<'a> {
-    /// Asks for the session of a client that has connected to the sender, with this claim. With `discard` the session shall
-    /// end and not move.
+    /// Requests the session of a client that has connected to the sender with the ownership claim `stamp`. With `discard`,
+    /// the session must end instead of moving.
     Ask {
         discard: bool,
         stamp: Stamp,
     },
-    /// The same for an encoded [`crate::ownership::Claimant`]. Earlier releases overlook that, and without one this is an `Ask`.
+    /// Like `Ask`, with an encoded [`crate::ownership::Claimant`]. Earlier releases ignore the claimant; an empty one makes
+    /// this an `Ask`.
     AskAs {
         discard: bool,
         stamp: Stamp,
         claimant: &'a [u8],
     },
-    /// The answer to an `AskAs` without a claim.
-    Admission(Admission),
-    /// Asks for the node with this key. It had asked the sender, which has given the session to the receiver.
+    /// The answer to an `AskAs` that carries no ownership claim: it says whether the client may take the session.
+    Admission(TakeoverDecision),
+    /// A forwarded request from the node with this key. That node had asked the sender, which had given the session to the
+    /// receiver.
     AskFor {
         key: u64,
         discard: bool,
         stamp: Stamp,
     },
-    /// The session as bytes; `None`: there is none.
+    /// The encoded session; `None` if the sender has no such session.
     Give(Option<&'a [u8]>),
     /// All nodes send messages for the session to its new node now.
     Settled,
-    /// Messages that came to the old node before that.
+    /// Messages that reached the old node before all nodes knew the session's new routes.
     Late(Vec<QueuedMessage>),
     /// Invites the receiver to ask for a session whose client is absent.
-    Offer(Offer<'a>),
+    Offer(SessionOffer<'a>),
     OfferDeclined,
-    /// The will of an evicted client, in a [`crate::session_log::Header`]. The sender stops.
+    /// The will of an evicted client, in a [`crate::session_log::SessionHeader`]. The sending node is shutting down.
     Will {
         due_in_ms: u64,
         header: &'a [u8],
@@ -219,23 +222,25 @@ pub(crate) enum HandoffMessage<'a> {
     WillAnswer {
         is_taken: bool,
     },
-    /// The client has connected with this claim while its will was in transit.
+    /// The client has reconnected with this ownership claim while its will was in transit.
     WillCancelled(Stamp),
-    /// A will of the client was published behind a split, while it had the connection with this claim.
+    /// A will of the client was published on the other side of a network split, while the client was connected with this
+    /// claim.
     WillPublished {
         claim: Stamp,
-        /// Only the loss of the receiver was the cause.
+        /// True if the will was published only because the receiving node seemed to be lost.
         is_presumed: bool,
     },
 }
 
-/// The facts about a session that a CONNECT brings in other handoffs. The timers are relative, as the clocks of two nodes may differ.
+/// The details of an offered session, which a CONNECT supplies in other handoffs. Timers are relative, as node clocks may
+/// differ.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Offer<'a> {
+pub(crate) struct SessionOffer<'a> {
     pub(crate) ends_in_ms: Option<u64>,
-    /// `None`: it has no will that may be published.
+    /// Milliseconds until the will is published; `None` if the session has no will that may be published.
     pub(crate) will_in_ms: Option<u64>,
-    /// The size of its messages.
+    /// The total size of the session's messages.
     pub(crate) bytes: u64,
     pub(crate) keepalive: u16,
     pub(crate) is_stored: bool,
@@ -243,7 +248,7 @@ pub(crate) struct Offer<'a> {
     pub(crate) header: &'a [u8],
 }
 
-impl<'a> Offer<'a> {
+impl<'a> SessionOffer<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
         for number in [self.ends_in_ms.unwrap_or(NO_TIMER), self.will_in_ms.unwrap_or(NO_TIMER), self.bytes] {
             out.extend_from_slice(&number.to_be_bytes());
@@ -253,9 +258,9 @@ impl<'a> Offer<'a> {
         put_bytes(out, self.header);
     }
 
-    fn decode(reader: &mut Reader<'a>) -> Option<Offer<'a>> {
+    fn decode(reader: &mut ByteReader<'a>) -> Option<SessionOffer<'a>> {
         let timer = |ms: u64| (ms != NO_TIMER).then_some(ms);
-        Some(Offer {
+        Some(SessionOffer {
             ends_in_ms: timer(reader.u64()?),
             will_in_ms: timer(reader.u64()?),
             bytes: reader.u64()?,
@@ -316,9 +321,9 @@ impl HandoffMessage<'_> {
             }
             HandoffMessage::Late(messages) => {
                 out.push(LATE);
-                let mut parcel = Parcel::from(out);
-                encode_messages(&mut parcel, messages);
-                return parcel.to_vec();
+                let mut chain = ByteChain::from(out);
+                encode_messages(&mut chain, messages);
+                return chain.to_vec();
             }
         }
         out
@@ -331,7 +336,7 @@ impl HandoffMessage<'_> {
 
     /// Returns the client id, the request and the message. `None`: the bytes are malformed.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(&str, u64, HandoffMessage<'_>)> {
-        let mut reader = Reader(bytes);
+        let mut reader = ByteReader(bytes);
         if reader.byte()? != VERSION {
             return None;
         }
@@ -344,7 +349,7 @@ impl HandoffMessage<'_> {
                     claimant => HandoffMessage::AskAs { discard, stamp, claimant },
                 }
             }
-            ADMISSION => HandoffMessage::Admission(*Admission::ALL.get(usize::from(reader.byte()?))?),
+            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?),
             ASK_FOR => {
                 let discard = reader.byte()? != 0;
                 let stamp = Stamp::decode(reader.take(16)?)?;
@@ -354,7 +359,7 @@ impl HandoffMessage<'_> {
             GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
-            OFFER => HandoffMessage::Offer(Offer::decode(&mut reader)?),
+            OFFER => HandoffMessage::Offer(SessionOffer::decode(&mut reader)?),
             OFFER_DECLINED => HandoffMessage::OfferDeclined,
             WILL => HandoffMessage::Will { due_in_ms: reader.u64()?, header: reader.bytes()? },
             WILL_ANSWER => HandoffMessage::WillAnswer { is_taken: reader.byte()? != 0 },
@@ -369,9 +374,9 @@ impl HandoffMessage<'_> {
     }
 }
 
-impl Fetching {
-    /// Asks the old node for the session, or for its end.
-    pub(crate) fn ask(&self, client: &str, fx: &mut impl Effects) {
+impl FetchingSession {
+    /// Asks the old node to hand over the session, or to discard it.
+    pub(crate) fn send_request(&self, client: &str, fx: &mut impl Effects) {
         let message = HandoffMessage::Ask { discard: self.discard, stamp: self.stamp };
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
     }
@@ -382,21 +387,21 @@ impl SessionRequest {
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
     }
 
-    /// Answers that there is no session for the node.
+    /// Answers that this node has no session for the requesting node.
     pub(crate) fn refuse(self, client: &str, fx: &mut impl Effects) {
         self.answer(client, &HandoffMessage::Give(None), fx);
     }
 
     /// Passes the request on to the node that has the session by now.
-    pub(crate) fn pass_on(self, owner: Destination, client: &str, fx: &mut impl Effects) {
+    pub(crate) fn forward_to(self, owner: Destination, client: &str, fx: &mut impl Effects) {
         let key = fx.interest().node_key(self.from);
         let message = HandoffMessage::AskFor { key, discard: self.discard, stamp: self.stamp };
         fx.send_handoff(owner, client, &message.encode(client, self.request));
     }
 }
 
-impl Arriving {
-    /// The session has ended before it was complete: tells the old node that it need not keep it.
+impl ArrivingSession {
+    /// Tells the old node that it need not keep the session, because the session has ended before the handoff was complete.
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
             ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
@@ -411,7 +416,7 @@ impl Arriving {
 
 /// The client id in bytes of [`crate::Effects::send_handoff`], by which the receiving node finds the home shard.
 pub fn handoff_client_id(bytes: &[u8]) -> Option<&str> {
-    let mut reader = Reader(bytes);
+    let mut reader = ByteReader(bytes);
     (reader.byte()? == VERSION).then_some(())?;
     reader.text()
 }
@@ -439,7 +444,7 @@ mod tests {
             expiry_secs: 9,
             subscriptions: vec![("$share/g/a/+".to_owned(), 3), ("b".to_owned(), 1 << 4)],
             messages: vec![QueuedMessage {
-                publication: Publication(4),
+                publication: PublicationId(4),
                 group: 5,
                 options: 1,
                 message: message.clone(),
@@ -447,17 +452,17 @@ mod tests {
             inflight: vec![1, 2, 3],
             will: Some((message, 60)),
             replays: [None, Some("a/b".into())]
-                .map(|after| Replay { filter: "a/#".into(), options: Options::unpack(1), after })
+                .map(|after| RetainedReplay { filter: "a/#".into(), options: Options::unpack(1), after })
                 .into(),
-            marks: vec![Publication(8)],
-            received: vec![Publication(9)],
+            marks: vec![PublicationId(8)],
+            received: vec![PublicationId(9)],
             discards_older: true,
         }
     }
 
     #[test]
     fn a_decoded_session_equals_the_encoded_one_and_truncated_bytes_are_refused() {
-        let given = session().give("client", 77).to_vec();
+        let given = session().encode_as_handoff("client", 77).to_vec();
         let Some(("client", 77, HandoffMessage::Give(Some(bytes)))) = HandoffMessage::decode(&given) else {
             panic!("a session is given");
         };
@@ -473,13 +478,13 @@ mod tests {
     }
 
     #[test]
-    fn each_range_of_a_parcel_has_its_bytes() {
+    fn each_range_of_a_chain_has_its_bytes() {
         let mut session = session();
         session.messages = vec![session.messages[0].clone(); 3];
-        let parcel = session.give("client", 77);
-        let all = parcel.to_vec();
+        let chain = session.encode_as_handoff("client", 77);
+        let all = chain.to_vec();
         for (start, length) in (0..all.len()).flat_map(|start| [0, 1, 7, 90].map(|length| (start, length))) {
-            assert_eq!(parcel.copy(start..start + length), all[start..all.len().min(start + length)]);
+            assert_eq!(chain.copy_range(start..start + length), all[start..all.len().min(start + length)]);
         }
     }
 
@@ -489,12 +494,12 @@ mod tests {
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
-            HandoffMessage::Admission(Admission::Refuse),
+            HandoffMessage::Admission(TakeoverDecision::Refuse),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
-            HandoffMessage::Offer(Offer {
+            HandoffMessage::Offer(SessionOffer {
                 ends_in_ms: Some(1),
                 will_in_ms: None,
                 bytes: 2,

@@ -1,4 +1,4 @@
-//! Logins that wait to learn the owner of their client id. `shard/ownership.rs` has their steps.
+//! Connections that wait to learn which user owns the session of their client id. `shard/ownership.rs` has the steps.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,15 @@ use cluster::Stamp;
 use mqtt::Now;
 
 use crate::client::ConnId;
-use crate::ownership::Admission;
+use crate::ownership::TakeoverDecision;
 use crate::pending_conn::WaitingConn;
 use crate::routes::Destination;
 
-/// The connections that wait to learn the owner of their client id. They are not in the directory, so they hold up nobody.
+/// The connections that wait to learn the owner of their client id. They are not in the directory, so they block no other
+/// client.
 #[derive(Default)]
 pub(crate) struct OwnerChecks {
-    /// By serial number, which is also the order of their deadlines.
+    /// The open checks by serial number, which is also the order of their deadlines.
     pub(crate) waiting: BTreeMap<u64, OwnerCheck>,
     serials: BTreeMap<ConnId, u64>,
     /// See [`crate::Shard::take_checked_logins`].
@@ -23,17 +24,17 @@ pub(crate) struct OwnerChecks {
 pub(crate) struct OwnerCheck {
     pub(crate) waiting: WaitingConn,
     pub(crate) give_up_at: Now,
-    /// The outcome so far.
-    pub(crate) admission: Admission,
-    /// The claim whose node was asked last.
+    /// The admission decision from the answers so far.
+    pub(crate) admission: TakeoverDecision,
+    /// The peer that was asked last, with the timestamp of its ownership claim.
     pub(crate) asked_claim: Option<(Destination, Stamp)>,
     pub(crate) has_asked_replica: bool,
-    /// `None` until the first query has left.
-    pub(crate) awaited: Option<Source>,
+    /// The peer or replica whose answer is awaited; `None` until the first query is sent.
+    pub(crate) awaited: Option<OwnerQueryTarget>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum OwnerQueryTarget {
     Peer(Destination),
     Replica,
 }
@@ -44,7 +45,7 @@ impl OwnerChecks {
         self.waiting.first_key_value().map(|(_, check)| check.give_up_at)
     }
 
-    pub(crate) fn has(&self, serial: u64) -> bool {
+    pub(crate) fn contains(&self, serial: u64) -> bool {
         self.waiting.contains_key(&serial)
     }
 
@@ -53,8 +54,8 @@ impl OwnerChecks {
         self.waiting.insert(serial, check);
     }
 
-    /// The connection has ended.
-    pub(crate) fn forget(&mut self, conn: ConnId) {
+    /// Removes the check of a connection that has ended.
+    pub(crate) fn remove_conn(&mut self, conn: ConnId) {
         if let Some(serial) = self.serials.remove(&conn) {
             self.waiting.remove(&serial);
         }
@@ -64,7 +65,7 @@ impl OwnerChecks {
         self.waiting.remove(&serial).inspect(|check| _ = self.serials.remove(&check.waiting.pending.conn))
     }
 
-    pub(crate) fn select(&self, is_wanted: impl Fn(&OwnerCheck) -> bool) -> Vec<u64> {
+    pub(crate) fn matching_serials(&self, is_wanted: impl Fn(&OwnerCheck) -> bool) -> Vec<u64> {
         self.waiting.iter().filter(|(_, check)| is_wanted(check)).map(|(serial, _)| *serial).collect()
     }
 }

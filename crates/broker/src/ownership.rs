@@ -5,69 +5,80 @@ use config::gateways::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Grant;
-use crate::client::{Client, Names};
+use crate::client::{Client, LoginAttributes};
 use crate::endpoint::Endpoint;
-use crate::replicated::request::Facts;
+use crate::replicated::request::ConnectionFacts;
 
-/// The names of a session's latest connection. Every release has stored them with the session.
+/// The listener, user name and mountpoint of a session's latest connection. Every release stores them with the session.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Owner<'a> {
+pub(crate) struct OwnerIdentity<'a> {
     listener: &'a str,
     username: Option<&'a str>,
     mount: &'a str,
-    /// The login has brought the mount point, not the zone. A stored session does not know that.
+    /// True if the mountpoint came from authentication, not from the zone. A stored session does not record this.
     is_mount_granted: bool,
     /// The client of a gateway has proved the user name by a password.
     has_own_password: bool,
 }
 
-/// The sessions that a client may resume or end. It is part of the Raft log, so new variants go to the end.
+/// Limits which sessions a client may resume or end. The value is stored in the Raft log, so add new variants at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Restriction {
+pub(crate) enum TakeoverRestriction {
     #[default]
     None,
     SameUser,
     SameUserAndProtocol,
 }
 
-/// A client that wants a client id. Peers get it in the encoding of [`consensus::codec`].
+/// A client that wants to take a client id. It is sent to peers in the encoding of [`consensus::codec`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Claimant<'a> {
     #[serde(borrow)]
-    pub names: Owner<'a>,
-    pub restriction: Restriction,
-    /// The beginning of its own session in milliseconds since 1970; `u64::MAX` if it has none yet.
+    pub names: OwnerIdentity<'a>,
+    pub restriction: TakeoverRestriction,
+    /// Creation time of the claimant's own session in milliseconds since 1970; `u64::MAX` if it has no session yet.
     pub created_at: u64,
 }
 
-/// The outcome for a [`Claimant`]. The greater one of two outcomes counts.
+/// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Admission {
+pub(crate) enum TakeoverDecision {
     Admit,
-    /// The session has the messages of another mount point, so the client gets a new one.
+    /// The session has messages of another mountpoint, so the client gets a new session.
     BeginAnew,
     Refuse,
 }
 
-impl Admission {
-    /// In the order of their numbers between nodes.
-    pub const ALL: [Admission; 3] = [Admission::Admit, Admission::BeginAnew, Admission::Refuse];
+impl TakeoverDecision {
+    /// All variants, in the order of their numbers in messages between nodes.
+    pub const ALL: [TakeoverDecision; 3] =
+        [TakeoverDecision::Admit, TakeoverDecision::BeginAnew, TakeoverDecision::Refuse];
 }
 
-impl Restriction {
-    pub fn of(listener: &Endpoint, grant: Option<&Grant>, setting: SessionOwner) -> Restriction {
+impl TakeoverRestriction {
+    pub fn for_login(
+        listener: &Endpoint,
+        grant: Option<&Grant>,
+        setting: SessionOwner,
+    ) -> TakeoverRestriction {
         match listener.gateway.map(|gateway| gateway.kind) {
-            Some(_) if !grant.is_some_and(|grant| grant.has_own_password) => Restriction::SameUserAndProtocol,
-            Some(Kind::Stomp) => Restriction::SameUser,
-            _ if setting == SessionOwner::Username => Restriction::SameUser,
-            _ => Restriction::None,
+            Some(_) if !grant.is_some_and(|grant| grant.has_own_password) => {
+                TakeoverRestriction::SameUserAndProtocol
+            }
+            Some(Kind::Stomp) => TakeoverRestriction::SameUser,
+            _ if setting == SessionOwner::Username => TakeoverRestriction::SameUser,
+            _ => TakeoverRestriction::None,
         }
     }
 }
 
-impl<'a> Owner<'a> {
-    pub fn of_login(listener: &'a Endpoint, names: Option<&'a Names>, grant: Option<&Grant>) -> Owner<'a> {
-        Owner {
+impl<'a> OwnerIdentity<'a> {
+    pub fn from_login(
+        listener: &'a Endpoint,
+        names: Option<&'a LoginAttributes>,
+        grant: Option<&Grant>,
+    ) -> OwnerIdentity<'a> {
+        OwnerIdentity {
             listener: &listener.id,
             username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
             mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
@@ -76,38 +87,38 @@ impl<'a> Owner<'a> {
         }
     }
 
-    pub fn of_client(client: &'a Client) -> Owner<'a> {
-        Owner::of_login(&client.info.listener, client.names.as_deref(), client.subject().grant)
+    pub fn from_client(client: &'a Client) -> OwnerIdentity<'a> {
+        OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.subject().grant)
     }
 
-    pub fn of_facts(facts: &Facts<'a>) -> Owner<'a> {
-        Owner {
+    pub fn from_facts(facts: &ConnectionFacts<'a>) -> OwnerIdentity<'a> {
+        OwnerIdentity {
             listener: facts.listener,
             username: facts.username.filter(|name| !name.is_empty()),
             mount: facts.mount,
             is_mount_granted: false,
-            // The client of a gateway has a stricter restriction without one.
-            has_own_password: facts.restriction == Restriction::SameUser,
+            // Without its own password, a gateway's client would have a stricter restriction than `SameUser`.
+            has_own_password: facts.restriction == TakeoverRestriction::SameUser,
         }
     }
 
-    /// The first word of the listener's id.
+    /// The protocol name, which is the first part of the listener id.
     fn protocol(&self) -> &'a str {
         self.listener.split_once(':').map_or(self.listener, |(word, _)| word)
     }
 }
 
 impl<'a> Claimant<'a> {
-    pub fn without_session(names: Owner<'a>, restriction: Restriction) -> Claimant<'a> {
+    pub fn without_session(names: OwnerIdentity<'a>, restriction: TakeoverRestriction) -> Claimant<'a> {
         Claimant { names, restriction, created_at: u64::MAX }
     }
 
-    /// True if it is admitted to any session.
+    /// True if the claimant may take over any session.
     pub fn is_unrestricted(&self) -> bool {
-        self.restriction == Restriction::None && self.names.mount.is_empty()
+        self.restriction == TakeoverRestriction::None && self.names.mount.is_empty()
     }
 
-    pub fn admission(&self, owner: Owner<'_>) -> Admission {
+    pub fn decide_takeover(&self, owner: OwnerIdentity<'_>) -> TakeoverDecision {
         let Claimant { names, restriction, .. } = *self;
         // The same user at the same listener is the same tenant, also after an operator has changed the mount point of the zone.
         let is_same_tenant = names.mount.is_empty()
@@ -116,19 +127,21 @@ impl<'a> Claimant<'a> {
                 && (names.listener, names.username) == (owner.listener, owner.username));
         let is_same_user = is_same_tenant && names.username == owner.username;
         match restriction {
-            Restriction::None if is_same_tenant => Admission::Admit,
-            Restriction::None => Admission::BeginAnew,
-            Restriction::SameUser if is_same_user => Admission::Admit,
-            Restriction::SameUserAndProtocol
+            TakeoverRestriction::None if is_same_tenant => TakeoverDecision::Admit,
+            TakeoverRestriction::None => TakeoverDecision::BeginAnew,
+            TakeoverRestriction::SameUser if is_same_user => TakeoverDecision::Admit,
+            TakeoverRestriction::SameUserAndProtocol
                 if is_same_user && names.protocol() == owner.protocol() && !owner.has_own_password =>
             {
-                Admission::Admit
+                TakeoverDecision::Admit
             }
-            Restriction::SameUser | Restriction::SameUserAndProtocol => Admission::Refuse,
+            TakeoverRestriction::SameUser | TakeoverRestriction::SameUserAndProtocol => {
+                TakeoverDecision::Refuse
+            }
         }
     }
 
-    /// Empty if it is unrestricted.
+    /// Encodes the claimant. The result is empty if the claimant is unrestricted.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         if !self.is_unrestricted() {
@@ -142,7 +155,7 @@ impl<'a> Claimant<'a> {
 mod tests {
     use super::*;
 
-    const DEVICE: Owner<'static> = Owner {
+    const DEVICE: OwnerIdentity<'static> = OwnerIdentity {
         listener: "coap:udp",
         username: Some("device"),
         mount: "acme/",
@@ -150,30 +163,44 @@ mod tests {
         has_own_password: false,
     };
 
-    fn admission(names: Owner<'_>, restriction: Restriction, owner: Owner<'_>) -> Admission {
-        Claimant::without_session(names, restriction).admission(owner)
+    fn admission(
+        names: OwnerIdentity<'_>,
+        restriction: TakeoverRestriction,
+        owner: OwnerIdentity<'_>,
+    ) -> TakeoverDecision {
+        Claimant::without_session(names, restriction).decide_takeover(owner)
     }
 
     #[test]
     fn tenants_that_share_a_user_name_stay_apart() {
-        let granted = Owner { mount: "bolt/", is_mount_granted: true, ..DEVICE };
-        for tenant in [granted, Owner { mount: "bolt/", listener: "coap:dtls", ..DEVICE }] {
-            assert_eq!(admission(tenant, Restriction::None, DEVICE), Admission::BeginAnew);
-            assert_eq!(admission(tenant, Restriction::SameUser, DEVICE), Admission::Refuse);
+        let granted = OwnerIdentity { mount: "bolt/", is_mount_granted: true, ..DEVICE };
+        for tenant in [granted, OwnerIdentity { mount: "bolt/", listener: "coap:dtls", ..DEVICE }] {
+            assert_eq!(admission(tenant, TakeoverRestriction::None, DEVICE), TakeoverDecision::BeginAnew);
+            assert_eq!(admission(tenant, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::Refuse);
         }
     }
 
     #[test]
     fn a_client_keeps_its_session_when_its_zone_gets_another_mount_point() {
-        for restriction in [Restriction::None, Restriction::SameUser, Restriction::SameUserAndProtocol] {
-            assert_eq!(admission(Owner { mount: "v2/", ..DEVICE }, restriction, DEVICE), Admission::Admit);
+        for restriction in [
+            TakeoverRestriction::None,
+            TakeoverRestriction::SameUser,
+            TakeoverRestriction::SameUserAndProtocol,
+        ] {
+            assert_eq!(
+                admission(OwnerIdentity { mount: "v2/", ..DEVICE }, restriction, DEVICE),
+                TakeoverDecision::Admit
+            );
         }
     }
 
     #[test]
     fn a_user_name_without_its_password_takes_no_session_from_one_with_it() {
-        let verified = Owner { has_own_password: true, ..DEVICE };
-        assert_eq!(admission(DEVICE, Restriction::SameUserAndProtocol, verified), Admission::Refuse);
-        assert_eq!(admission(verified, Restriction::SameUser, DEVICE), Admission::Admit);
+        let verified = OwnerIdentity { has_own_password: true, ..DEVICE };
+        assert_eq!(
+            admission(DEVICE, TakeoverRestriction::SameUserAndProtocol, verified),
+            TakeoverDecision::Refuse
+        );
+        assert_eq!(admission(verified, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::Admit);
     }
 }

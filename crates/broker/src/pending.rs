@@ -8,22 +8,22 @@ use mqtt::packet::RetainHandling;
 
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
-use crate::replicated::switch_back::Switched;
+use crate::replicated::switch_back::SwitchedSession;
 use crate::shrink::Shrink;
 use crate::subscription::Options;
 
-/// The next step after an answer of the driver. `serial` is the connection's, see [`crate::client::Client::serial`]: the
-/// client may have a newer one by then.
-pub(crate) enum Pending {
-    /// Go on with the move of a session into the Raft log.
+/// The step to take when the driver answers a request. `serial` identifies the connection (see
+/// [`crate::client::Client::serial`]), as the client may have reconnected by then.
+pub(crate) enum PendingAction {
+    /// Continue to move a session into the Raft log.
     Adopt {
         slot: u32,
         serial: u64,
     },
-    /// Go on with the way of sessions back into memory.
+    /// Continue to move sessions from the Raft log back into memory.
     LiveCopies,
-    Release(Vec<Switched>),
-    /// Answer a SUBSCRIBE when the routes are known.
+    Release(Vec<SwitchedSession>),
+    /// Send the SUBACK once the other destinations know the new routes.
     Subscribe {
         slot: u32,
         serial: u64,
@@ -35,38 +35,38 @@ pub(crate) enum Pending {
         slot: u32,
         request: u64,
     },
-    /// The same, when the session is also on disk.
+    /// Like `Settle`, once the session is also on disk.
     SettleStored {
         slot: u32,
         request: u64,
     },
-    /// Refuse a session to a node that has asked for it, when that node knows the newer claim.
+    /// Refuse another node's request for a session, once that node knows the newer ownership claim.
     Decline {
         client: Arc<str>,
         request: SessionRequest,
     },
     /// Finish a SUBSCRIBE with exclusive filters.
     Exclusive(Box<ExclusiveSubscribe>),
-    /// Learn which exclusive filters a session keeps that came from a peer.
+    /// Find out which exclusive filters a session may keep after its handoff from a peer.
     KeepExclusive {
         filters: Vec<Arc<str>>,
     },
 }
 
-/// A SUBSCRIBE with exclusive filters. The client is not read until it is answered.
+/// A SUBSCRIBE with exclusive filters. The client's connection is not read until the SUBSCRIBE is answered.
 pub(crate) struct ExclusiveSubscribe {
     pub(crate) slot: u32,
     pub(crate) serial: u64,
     pub(crate) packet_id: u16,
     pub(crate) codes: Vec<u8>,
-    /// Other destinations are being told of other filters of the packet.
+    /// True if other filters of the same packet are being announced to other destinations.
     pub(crate) is_announced: bool,
     pub(crate) wanted: Vec<ExclusiveFilter>,
 }
 
 /// One exclusive filter of a SUBSCRIBE.
 pub(crate) struct ExclusiveFilter {
-    /// The position of its reason code.
+    /// The index of this filter's reason code in the SUBACK.
     pub(crate) at: usize,
     pub(crate) filter: Arc<str>,
     pub(crate) options: Options,
@@ -77,11 +77,11 @@ pub(crate) struct ExclusiveFilter {
 
 /// The open requests of a shard.
 pub(crate) struct PendingAnswers {
-    /// By ticket.
-    pending: HashMap<u64, Pending, FixedState>,
-    /// The number of them that wait for routes to be known.
+    /// The pending actions, by ticket number.
+    pending: HashMap<u64, PendingAction, FixedState>,
+    /// The number of pending actions that wait for route changes to reach other destinations.
     routes: u32,
-    /// SUBACKs that connections wait for, by serial number.
+    /// The number of outstanding SUBACKs of each connection, by the connection's serial number.
     subacks: HashMap<u64, u32, FixedState>,
     /// No ticket is used twice, as answers may come late.
     last_ticket: u64,
@@ -97,29 +97,29 @@ impl PendingAnswers {
         }
     }
 
-    pub(crate) fn ticket(&mut self) -> Ticket {
+    pub(crate) fn next_ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
         Ticket(self.last_ticket)
     }
 
-    pub(crate) fn insert(&mut self, ticket: Ticket, pending: Pending) {
+    pub(crate) fn insert(&mut self, ticket: Ticket, pending: PendingAction) {
         self.routes += u32::from(pending.waits_for_routes());
         self.pending.insert(ticket.0, pending);
     }
 
-    /// The next step after the answer with that ticket. `None`: it was answered before.
-    pub(crate) fn take(&mut self, ticket: Ticket) -> Option<Pending> {
+    /// Removes and returns the action that waits for this ticket. `None` if the ticket was already answered.
+    pub(crate) fn take(&mut self, ticket: Ticket) -> Option<PendingAction> {
         let pending = self.pending.remove(&ticket.0)?;
         self.routes -= u32::from(pending.waits_for_routes());
         Some(pending)
     }
 
-    /// Notes that a connection waits for one more SUBACK.
+    /// Records that a connection waits for one more SUBACK.
     pub(crate) fn add_suback(&mut self, serial: u64) {
         *self.subacks.entry(serial).or_default() += 1;
     }
 
-    /// One SUBACK can leave, or its connection has gone.
+    /// Records that a connection waits for one SUBACK less, because it can be sent or the connection has ended.
     pub(crate) fn remove_suback(&mut self, serial: u64) {
         if let Some(count) = self.subacks.get_mut(&serial) {
             *count -= 1;
@@ -129,26 +129,29 @@ impl PendingAnswers {
         }
     }
 
-    /// True if a connection waits for a SUBACK: later ones must not overtake it.
+    /// True if a connection waits for a SUBACK, which later SUBACKs must not overtake.
     pub(crate) fn has_suback(&self, serial: u64) -> bool {
         self.subacks.contains_key(&serial)
     }
 
-    /// True if a SUBACK that could leave now has to wait: for routes of other clients, which the subscription may share, or for
-    /// an earlier SUBACK.
+    /// True if a SUBACK that is ready must still wait: for pending routes of other clients, which the subscription may
+    /// share, or for an earlier SUBACK.
     pub(crate) fn delays_suback(&self, serial: u64) -> bool {
         self.routes > 0 || self.has_suback(serial)
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the memory that is left over from a peak.
     pub(crate) fn shrink(&mut self) {
         self.pending.shrink();
         self.subacks.shrink();
     }
 }
 
-impl Pending {
+impl PendingAction {
     fn waits_for_routes(&self) -> bool {
-        matches!(self, Pending::Subscribe { .. } | Pending::Settle { .. } | Pending::Decline { .. })
+        matches!(
+            self,
+            PendingAction::Subscribe { .. } | PendingAction::Settle { .. } | PendingAction::Decline { .. }
+        )
     }
 }

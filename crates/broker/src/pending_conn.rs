@@ -1,17 +1,17 @@
-//! The facts of a CONNECT. They are owned, not borrowed from the packet, as the session may have to come from another
-//! node before the client is answered.
+//! The data of a CONNECT. It is copied from the packet, as the session may have to come from another node before the client
+//! is answered.
 
 use std::sync::{Arc, OnceLock};
 
 use cluster::Stamp;
 use config::Zone;
 use mqtt::packet::{Connect, OwnedConnect};
-use mqtt::session::{self, Inflight, OutputBuffer, Session, Welcome};
+use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
 use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
 use crate::access::{Grant, Verdict};
-use crate::client::{ConnId, Info, NEVER, Names};
+use crate::client::{ConnId, LatestConnection, LoginAttributes, NEVER};
 use crate::counts::Counts;
 use crate::endpoint::Endpoint;
 use crate::will::Will;
@@ -22,19 +22,19 @@ pub struct ConnInfo {
     /// The client id: from the CONNECT, the user name where the zone says so, from the certificate, or made by
     /// [`crate::assigned_client_id`].
     pub client_id: String,
-    /// The CONNECT has no client id: the client is told its id, wherever that comes from [MQTT-3.2.2-16].
+    /// True if the CONNECT has no client id. The CONNACK then carries the id, wherever that id comes from [MQTT-3.2.2-16].
     pub assigned: bool,
     /// The client's address.
     pub peer: std::net::SocketAddr,
-    /// The listener that has accepted it.
+    /// The listener that has accepted the connection.
     pub listener: Arc<Endpoint>,
-    /// The rules of the listener.
+    /// The zone of the listener, which has the limits and rules for the client.
     pub zone: Arc<Zone>,
-    /// Facts that came with the login.
+    /// Permissions and attributes from the client's authentication.
     pub grant: Option<Arc<Grant>>,
-    /// The last message to a client that has authenticated by AUTH packets, for its CONNACK.
+    /// The final authentication data for the CONNACK, if the client has authenticated with AUTH packets.
     pub proof: Option<Box<[u8]>>,
-    /// Whether the will may be published, if back ends are asked about that. They answer later.
+    /// The ACL verdict for the will, if back ends decide it. The cell is filled when they answer.
     pub will_verdict: Option<Arc<OnceLock<Verdict>>>,
 }
 
@@ -43,24 +43,24 @@ pub(crate) struct PendingConn {
     pub(crate) conn: ConnId,
     pub(crate) info: ConnInfo,
     pub(crate) clean_start: bool,
-    /// Without client id and password.
+    /// The CONNECT packet without client id and password.
     connect: OwnedConnect,
 }
 
 /// A pending connection that waits for its session.
 pub(crate) struct WaitingConn {
     pub(crate) pending: PendingConn,
-    /// The time of its arrival: a node that has claimed the client id since has the newer connection.
+    /// The arrival time of the connection. A node that has claimed the client id later has the newer connection.
     pub(crate) since: Stamp,
 }
 
 /// Checks a CONNECT against the rules of its zone.
-pub fn acceptable(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> {
+pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> {
     let zone = &info.zone;
     if info.client_id.is_empty() || info.client_id.chars().count() > zone.max_clientid_len {
         return Err(Reason::ClientIdNotValid);
     }
-    // A name in a mountpoint must not make it a wildcard, or a topic that subscribers refuse.
+    // A client id or user name in a mountpoint must not add a wildcard, or characters that subscribers refuse.
     if let Some(mount) = zone.mountpoint.as_deref() {
         let is_unfit = |name: &str| has_wildcard(name) || mqtt::topic::has_discouraged_characters(name);
         if mount.contains("%c") && is_unfit(&info.client_id) {
@@ -73,14 +73,14 @@ pub fn acceptable(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> 
     session::check_connect(connect, zone, info.proof.is_some())
 }
 
-/// Puts the names of a client into the mountpoint of its zone.
+/// Replaces `%c` and `%u` in a zone's mountpoint by the client id and the user name.
 pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> String {
     // In one pass: the client id `%u` must not be replaced by the user name.
     let parts = mount.split("%c").map(|part| part.replace("%u", username.unwrap_or("%u")));
     parts.collect::<Vec<_>>().join(client_id)
 }
 
-/// Seconds that a session outlives its connection. In 3.x the zone sets them for all sessions that are not clean.
+/// Seconds that a session outlives its connection. In MQTT 3.x the zone sets this for all sessions that are not clean.
 pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
     if connect.version.is_v5() {
         return connect.session_expiry().unwrap_or(0);
@@ -103,62 +103,63 @@ impl PendingConn {
     }
 
     pub(crate) fn username(&self) -> Option<&str> {
-        self.connect.view().username
+        self.connect.as_connect().username
     }
 
-    /// The CONNECT without login and will, for the protocol state.
-    fn packet(&self) -> Connect<'_> {
+    /// The CONNECT without user name, password and will, for the protocol state.
+    fn connect_for_session(&self) -> Connect<'_> {
         Connect {
             client_id: &self.info.client_id,
             username: None,
             password: None,
             will: None,
-            ..self.connect.view()
+            ..self.connect.as_connect()
         }
     }
 
     /// The CONNECT without client id and password.
-    pub(crate) fn connect(&self) -> Connect<'_> {
-        self.connect.view()
+    pub(crate) fn connect_packet(&self) -> Connect<'_> {
+        self.connect.as_connect()
     }
 
     pub(crate) fn inflight_max(&self) -> u16 {
-        session::inflight_max(&self.packet(), &self.info.zone)
+        session::inflight_max(&self.connect_for_session(), &self.info.zone)
     }
 
-    /// Begins the protocol state; `inflight` is the window that an earlier connection has left.
-    pub(crate) fn open_session(&self, inflight: Inflight, now: Now) -> Box<Session> {
-        let mut session = Box::new(Session::open(&self.packet(), &self.info.zone, inflight, now));
+    /// Creates the protocol state. `inflight` is the inflight window that an earlier connection has left.
+    pub(crate) fn open_session(&self, inflight: InflightState, now: Now) -> Box<Session> {
+        let mut session =
+            Box::new(Session::open(&self.connect_for_session(), &self.info.zone, inflight, now));
         if let Some(gateway) = &self.info.listener.gateway {
-            session.serve_gateway(gateway.publish_qos);
+            session.configure_for_gateway(gateway.publish_qos);
         }
         session
     }
 
     /// Answers the CONNECT. `expiry`: seconds that the session will outlive the connection.
-    pub(crate) fn connack(
+    pub(crate) fn write_connack(
         &self,
         session: &mut Session,
         is_present: bool,
         expiry: u32,
         out: &mut OutputBuffer,
     ) {
-        let names = self.info.listener.gateway.and_then(|_| self.names());
-        let welcome = Welcome {
+        let names = self.info.listener.gateway.and_then(|_| self.login_attributes());
+        let welcome = ConnackParams {
             mountpoint: names.as_ref().and_then(|names| names.mount.as_deref()),
             session_present: is_present,
             assigned_id: self.info.assigned.then_some(&*self.info.client_id),
             expiry,
             proof: self.info.proof.as_deref(),
         };
-        session.connack(&self.packet(), &self.info.zone, welcome, out);
+        session.send_connack(&self.connect_for_session(), &self.info.zone, welcome, out);
     }
 
     pub(crate) fn expiry_secs(&self) -> u32 {
-        expiry_secs(&self.connect.view(), &self.info.zone)
+        expiry_secs(&self.connect.as_connect(), &self.info.zone)
     }
 
-    pub(crate) fn names(&self) -> Option<Names> {
+    pub(crate) fn login_attributes(&self) -> Option<LoginAttributes> {
         let granted = self.info.grant.as_ref().and_then(|grant| grant.mountpoint.as_deref()).map(Into::into);
         let acts_as = self.info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
         let mount = || {
@@ -169,14 +170,14 @@ impl PendingConn {
         let mount = granted.or_else(mount);
         let grant = self.info.grant.clone();
         let is_some = mount.is_some() || self.username().is_some() || grant.is_some();
-        is_some.then(|| Names { username: self.username().map(Into::into), mount, grant })
+        is_some.then(|| LoginAttributes { username: self.username().map(Into::into), mount, grant })
     }
 
-    /// Facts for operators, of a session that begins at `epoch`.
-    pub(crate) fn info(&self, epoch: Epoch) -> Info {
-        let Connect { version, bridge, keep_alive, .. } = self.connect.view();
+    /// The connection details that operators see, for a session that begins at `epoch`.
+    pub(crate) fn latest_connection(&self, epoch: Epoch) -> LatestConnection {
+        let Connect { version, bridge, keep_alive, .. } = self.connect.as_connect();
         let imposed = self.info.zone.server_keepalive.filter(|_| self.info.listener.gateway.is_none());
-        Info {
+        LatestConnection {
             version,
             is_bridge: bridge,
             peer: self.info.peer.into(),
@@ -187,14 +188,14 @@ impl PendingConn {
             created_at: epoch.0,
             connected_at: epoch.0,
             disconnected_at: 0,
-            counts: Counts::of_new_connection(),
+            counts: Counts::for_new_connection(),
             answers: 1,
         }
     }
 
     /// The will as a message, with the client's mountpoint before its topic.
     pub(crate) fn will(&self, mount: &str, created: Epoch) -> Option<Will> {
-        let will = self.connect.view().will?;
+        let will = self.connect.as_connect().will?;
         Some(Will {
             verdict: self.info.will_verdict.clone(),
             ..Will::new(&will, mount, &self.info.client_id, created)

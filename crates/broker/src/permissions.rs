@@ -1,25 +1,25 @@
-//! The permissions of clients to publish and subscribe. The rules are asked as seldom as they allow: a client's home shard
-//! remembers their answers until the rules change.
+//! ACL checks for publishing and subscribing. A client's home shard caches the verdicts until the rules change, so that the
+//! rules are evaluated as seldom as possible.
 
 use std::ops::Range;
 
 use config::AclCacheRules;
 use mqtt::Now;
 
-use crate::access::{Access, AclCache, CachedAnswer, Operation, Verdict, Verdicts};
+use crate::access::{Access, AclCache, CachedAnswer, Operation, UniformVerdicts, Verdict};
 use crate::client::Client;
 use crate::stats::Stats;
 
-/// Clients whose subscriptions are checked again in one turn.
+/// Maximum number of clients whose subscriptions are checked again in one turn of the event loop.
 const RECHECKED_AT_ONCE: u32 = 1024;
 
 /// The access rules of a shard.
 pub(crate) struct Permissions {
     rules: Box<dyn Access>,
     cache: Option<AclCacheRules>,
-    /// The version of the rules by which all subscriptions were checked last.
+    /// The version of the rules against which all subscriptions were last checked.
     rechecked: Option<u32>,
-    /// The slots that this check has not reached yet.
+    /// The client slots that the running re-check of subscriptions has not reached yet.
     unchecked: Range<u32>,
 }
 
@@ -41,12 +41,12 @@ impl Permissions {
         if !client.zone.enable_acl {
             return Verdict::Allow;
         }
-        if !client.verdicts.is_of(self.rules.version()) {
+        if !client.verdicts.is_for_version(self.rules.version()) {
             self.refresh_within_packet(client);
         }
         let verdict = client
             .verdicts
-            .to(operation)
+            .for_operation(operation)
             .unwrap_or_else(|| self.check_topic(client, operation, topic, now, stats));
         match verdict {
             Verdict::Allow => stats.client_acl_allow += 1,
@@ -55,22 +55,22 @@ impl Permissions {
         verdict
     }
 
-    /// Another thread may have changed the rules since the back ends were asked about this packet. Their answers stay until
-    /// the next packet, which begins with [`Permissions::refresh`].
+    /// Renews a client's verdicts, unless back ends have answered for the current packet. Another thread may have changed
+    /// the rules since, but those answers stay until the next packet, which begins with [`Permissions::refresh_verdicts`].
     #[cold]
     fn refresh_within_packet(&self, client: &mut Client) {
-        if !client.acl_cache.as_ref().is_some_and(|cache| cache.serves_packet()) {
+        if !client.acl_cache.as_ref().is_some_and(|cache| cache.has_verdicts_for_packet()) {
             self.renew_verdicts(client);
         }
     }
 
     #[cold]
     fn renew_verdicts(&self, client: &mut Client) {
-        client.verdicts = Verdicts::of(&*self.rules, &client.subject());
+        client.verdicts = UniformVerdicts::compute(&*self.rules, &client.subject());
         client.acl_cache = None;
     }
 
-    /// The answer where it depends on the topic.
+    /// Returns the verdict in the case that it depends on the topic.
     #[inline(never)]
     fn check_topic(
         &self,
@@ -84,12 +84,12 @@ impl Permissions {
             stats.client_acl_cache_hit += 1;
             return verdict;
         }
-        let awaited = client.acl_cache.as_ref().and_then(|cache| cache.awaited(operation, topic));
+        let awaited = client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic));
         let (verdict, may_be_cached) = match awaited {
             Some(answer) => (answer.verdict, answer.may_be_cached),
-            // A device of a gateway subscribes once, and a cache would take a sixth of its memory.
+            // A gateway's device subscribes only once, and a cache entry for that would take a sixth of its memory.
             None => (
-                self.rules.ask(&client.subject(), operation, topic),
+                self.rules.check_permission(&client.subject(), operation, topic),
                 client.info.listener.gateway.is_none() || matches!(operation, Operation::Publish { .. }),
             ),
         };
@@ -102,16 +102,18 @@ impl Permissions {
         verdict
     }
 
-    /// Caches a verdict that holds for all topics, only so that observers can tell the first check of a topic from later ones.
-    /// Returns whether the cache had it.
-    pub(crate) fn cache_general(
+    /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from
+    /// later checks. Returns true if it was already cached.
+    pub(crate) fn cache_uniform_verdict(
         &self,
         client: &mut Client,
         operation: Operation,
         topic: &str,
         now: Now,
     ) -> bool {
-        let (Some(verdict), Some(rules)) = (client.verdicts.to(operation), self.cache) else { return false };
+        let (Some(verdict), Some(rules)) = (client.verdicts.for_operation(operation), self.cache) else {
+            return false;
+        };
         let cache = client.acl_cache.get_or_insert_default();
         let is_known = cache.find(operation, topic, now).is_some();
         if !is_known {
@@ -120,15 +122,15 @@ impl Permissions {
         is_known
     }
 
-    /// Forgets what earlier rules have said about a client.
+    /// Discards a client's cached verdicts if the rules have changed since they were computed.
     #[inline]
-    pub(crate) fn refresh(&self, client: &mut Client) {
-        if !client.verdicts.is_of(self.rules.version()) {
+    pub(crate) fn refresh_verdicts(&self, client: &mut Client) {
+        if !client.verdicts.is_for_version(self.rules.version()) {
             self.renew_verdicts(client);
         }
     }
 
-    /// Whether [`Permissions::check`] has to wait for a back end. The client must be fresh.
+    /// True if [`Permissions::check`] has to wait for a back end. Call [`Permissions::refresh_verdicts`] first.
     pub(crate) fn needs_back_end(
         &self,
         client: &Client,
@@ -137,39 +139,39 @@ impl Permissions {
         now: Now,
     ) -> bool {
         let is_known = |cache: &AclCache| {
-            cache.awaited(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
+            cache.back_end_answer(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
         };
         client.zone.enable_acl
-            && client.verdicts.to(operation).is_none()
+            && client.verdicts.for_operation(operation).is_none()
             && !client.acl_cache.as_deref().is_some_and(is_known)
             && self.rules.needs_back_end(&client.subject(), operation, topic)
     }
 
-    /// Whether a back end decides, also if its answer is cached now.
+    /// True if a back end decides about the operation, even if its answer is cached now.
     pub(crate) fn depends_on_back_end(&self, client: &Client, operation: Operation, topic: &str) -> bool {
         client.zone.enable_acl && self.rules.needs_back_end(&client.subject(), operation, topic)
     }
 
     /// The cached answers for a client.
-    pub(crate) fn cached(&self, client: &Client, now: Now) -> Vec<CachedAnswer> {
-        let is_current = client.verdicts.is_of(self.rules.version());
+    pub(crate) fn cached_answers(&self, client: &Client, now: Now) -> Vec<CachedAnswer> {
+        let is_current = client.verdicts.is_for_version(self.rules.version());
         match (&client.acl_cache, self.cache) {
             (Some(cache), Some(rules)) if is_current => cache.answers(rules.ttl, now),
             _ => Vec::new(),
         }
     }
 
-    /// Counts operations that were allowed together with one that was checked.
+    /// Counts operations that were allowed without their own check, because an identical operation was checked.
     pub(crate) fn count_allowed(&self, client: &Client, operation: Operation, times: u64, stats: &mut Stats) {
         if client.zone.enable_acl {
-            let is_cached = client.verdicts.to(operation).is_none() && self.cache.is_some();
+            let is_cached = client.verdicts.for_operation(operation).is_none() && self.cache.is_some();
             stats.client_acl_cache_hit += if is_cached { times } else { 0 };
             stats.client_acl_allow += times;
         }
     }
 
-    /// Returns the next slots whose subscriptions have to be checked; `None` if all were checked by the present rules. Changes
-    /// during a pass cause one more pass.
+    /// Returns the next client slots whose subscriptions must be checked again; `None` if all were checked against the
+    /// current rules. A change of the rules during a pass causes one more pass.
     pub(crate) fn next_unchecked(&mut self, slot_end: u32) -> Option<Range<u32>> {
         if self.unchecked.is_empty() {
             let version = self.rules.version();

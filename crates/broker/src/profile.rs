@@ -7,13 +7,13 @@ use std::sync::{Arc, LazyLock};
 use config::Zone;
 use mqtt::Version;
 
-use crate::access::{Grant, Subject};
-use crate::client::{Client, Info, Names, State};
+use crate::access::{AclSubject, Grant};
+use crate::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::client_info::{ClientIdentity, ClientInfo};
 use crate::counts::Counts;
 use crate::endpoint::{Endpoint, Protocol};
 
-/// The client of an event. The facts for lists are only put together on request.
+/// The client of an event. The full client information is built only on request.
 #[derive(Clone, Copy)]
 pub struct Profile<'a>(pub(crate) &'a Client);
 
@@ -29,43 +29,43 @@ impl<'a> Profile<'a> {
     }
 
     /// The client as ACL rules see it; `None` if its zone has no access control.
-    pub fn subject(self) -> Option<Subject<'a>> {
+    pub fn subject(self) -> Option<AclSubject<'a>> {
         self.0.zone.enable_acl.then(|| self.0.subject())
     }
 
-    /// False while only its session is left.
+    /// False if the client is disconnected and only its session remains.
     pub fn is_connected(self) -> bool {
         self.0.is_connected()
     }
 
-    /// The facts that came with its login.
+    /// The permissions and attributes from the client's authentication.
     pub fn grant(self) -> Option<&'a Grant> {
         self.0.subject().grant
     }
 
     /// See [`Endpoint::address`].
-    pub fn local(self) -> SocketAddr {
+    pub fn local_address(self) -> SocketAddr {
         self.0.info.listener.address
     }
 
-    /// The protocol of its latest connection.
+    /// The protocol of the client's latest connection.
     pub fn protocol(self) -> Protocol {
         self.0.protocol()
     }
 
-    /// The version of MQTT in which the shard serves it.
+    /// The MQTT version in which the shard serves the client.
     pub fn version(self) -> Version {
         self.0.info.version
     }
 
-    /// The prefix of its topics; mostly empty.
+    /// The prefix of the client's topics; usually empty.
     pub fn mountpoint(self) -> &'a str {
-        self.0.mount()
+        self.0.mountpoint()
     }
 
-    /// The client as lists show it.
+    /// The client as it appears in client lists.
     pub fn info(self) -> ClientInfo {
-        self.0.listed()
+        self.0.to_client_info()
     }
 }
 
@@ -79,14 +79,14 @@ impl fmt::Debug for Profile<'_> {
 pub struct OwnedProfile(pub(crate) Box<Client>);
 
 impl OwnedProfile {
-    /// A client of which no more is known. It has the default zone.
+    /// Creates a profile from only an identity, a version and a mountpoint. It has the default zone.
     pub fn new(identity: ClientIdentity<'_>, version: Version, mountpoint: &str) -> OwnedProfile {
         static ZONE: LazyLock<Arc<Zone>> = LazyLock::new(Arc::default);
-        let info = Info {
+        let info = LatestConnection {
             version,
             is_bridge: false,
             peer: identity.peer.into(),
-            listener: Endpoint::named(""),
+            listener: Endpoint::from_listener_id(""),
             clean_start: false,
             discards_older: false,
             keepalive: 0,
@@ -96,18 +96,18 @@ impl OwnedProfile {
             counts: Counts::default(),
             answers: 0,
         };
-        let names = Names {
+        let names = LoginAttributes {
             username: identity.username.map(Into::into),
             mount: Some(mountpoint.into()),
             grant: None,
         };
-        OwnedProfile::of_parts(identity.client_id.into(), ZONE.clone(), info, Some(Box::new(names)))
+        OwnedProfile::from_parts(identity.client_id.into(), ZONE.clone(), info, Some(Box::new(names)))
     }
 
-    /// Copies names and facts of a client, but not its session.
+    /// Copies the identity and connection details of a client, but not its session.
     #[cold]
-    pub(crate) fn of(client: &Client) -> OwnedProfile {
-        OwnedProfile::of_parts(
+    pub(crate) fn from_client(client: &Client) -> OwnedProfile {
+        OwnedProfile::from_parts(
             client.id.clone(),
             client.zone.clone(),
             client.info.clone(),
@@ -115,12 +115,18 @@ impl OwnedProfile {
         )
     }
 
-    fn of_parts(id: Arc<str>, zone: Arc<Zone>, info: Info, names: Option<Box<Names>>) -> OwnedProfile {
-        let bare = Client::bare(id, Default::default(), zone, State::Disconnected(Box::default()), info);
+    fn from_parts(
+        id: Arc<str>,
+        zone: Arc<Zone>,
+        info: LatestConnection,
+        names: Option<Box<LoginAttributes>>,
+    ) -> OwnedProfile {
+        let bare =
+            Client::from_parts(id, Default::default(), zone, State::Disconnected(Box::default()), info);
         OwnedProfile(Box::new(Client { names, ..bare }))
     }
 
-    /// Borrows it for an event.
+    /// Borrows the profile for an event.
     pub fn view(&self) -> Profile<'_> {
         Profile(&self.0)
     }

@@ -1,4 +1,5 @@
-//! The progress of a *push*: a number of absent sessions that a shard offers to other nodes. The steps are in `shard/push.rs`.
+//! The progress of a *push*, in which a shard offers sessions of offline clients to other nodes. The steps are in
+//! `shard/push.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use crate::client::{LeavingStep, State};
 use crate::directory::Directory;
 use crate::routes::Destination;
 
-/// Sessions, and bytes of their messages, that recipients have not settled yet. More would delay the handoffs of connecting clients.
+/// Maximum number of offered sessions, and of their bytes, in unfinished handoffs. More would delay the handoffs of
+/// connecting clients.
 const OPEN_MAX: usize = 512;
 const OPEN_BYTES_MAX: usize = 4 << 20;
 /// Milliseconds after which an attempt counts as failed. The session may still move later.
@@ -17,28 +19,29 @@ const ATTEMPT_LIMIT_MS: u64 = 10_000;
 
 /// The outcomes of attempts to move sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Moves {
+pub struct SessionMoveCounts {
     pub moved: u64,
     pub failed: u64,
 }
 
-/// The push of one shard.
+/// The progress of one shard in offering its offline sessions to other nodes.
 #[derive(Default)]
-pub(crate) struct Pushes {
+pub(crate) struct SessionPush {
     recipients: Vec<Destination>,
     offers_left: usize,
-    /// A push looks at each slot at most once.
+    /// Number of client slots that are still to be examined. Each slot is examined at most once in a push.
     slots_left: u32,
-    /// The next push goes on here, so sessions that cannot move do not hold up the others.
+    /// The next slot to examine. It carries over to the next push, so that sessions that cannot move do not block the
+    /// others.
     cursor: u32,
-    /// By slot.
-    open: BTreeMap<u32, Attempt>,
+    /// The unfinished handoff attempts, by client slot.
+    open: BTreeMap<u32, HandoffAttempt>,
     open_bytes: usize,
     /// Sessions that only wait for late messages, the oldest first.
-    settled: VecDeque<(u32, Attempt)>,
+    settled: VecDeque<(u32, HandoffAttempt)>,
 }
 
-struct Attempt {
+struct HandoffAttempt {
     client: Arc<str>,
     to: Destination,
     bytes: usize,
@@ -47,21 +50,21 @@ struct Attempt {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum AttemptProgress {
     Open,
     Settled,
     Moved,
     Failed,
 }
 
-impl Pushes {
+impl SessionPush {
     pub(crate) fn begin(&mut self, count: usize, recipients: Vec<Destination>, slots: u32) {
-        *self = Pushes {
+        *self = SessionPush {
             recipients,
             offers_left: count,
             slots_left: slots,
             cursor: self.cursor,
-            ..Pushes::default()
+            ..SessionPush::default()
         };
     }
 
@@ -75,8 +78,8 @@ impl Pushes {
         Some(slot)
     }
 
-    /// Notes an attempt for the slot of [`Pushes::next_slot`], and returns its recipient.
-    pub(crate) fn add(
+    /// Records a handoff attempt for the slot from [`SessionPush::next_slot`], and returns the recipient that was chosen.
+    pub(crate) fn add_attempt(
         &mut self,
         slot: u32,
         client: Arc<str>,
@@ -89,46 +92,47 @@ impl Pushes {
         self.open_bytes += bytes;
         self.open.insert(
             slot,
-            Attempt { client, to, bytes, give_up_at: now.plus(ATTEMPT_LIMIT_MS), has_failed: false },
+            HandoffAttempt { client, to, bytes, give_up_at: now.plus(ATTEMPT_LIMIT_MS), has_failed: false },
         );
         to
     }
 
-    pub(crate) fn decline(&mut self, slot: u32, by: Destination) {
+    pub(crate) fn mark_declined(&mut self, slot: u32, by: Destination) {
         if let Some(attempt) = self.open.get_mut(&slot) {
             attempt.has_failed |= attempt.to == by;
         }
     }
 
-    /// Ends the attempts with a recipient, and offers it nothing more in this push.
+    /// Fails all open attempts with a recipient, and offers that recipient no more sessions in this push.
     pub(crate) fn give_up_on(&mut self, peer: Destination) {
         self.recipients.retain(|to| *to != peer);
         self.open.values_mut().for_each(|attempt| attempt.has_failed |= attempt.to == peer);
     }
 
     /// Removes and counts the attempts that have ended.
-    pub(crate) fn take_ended(&mut self, clients: &Directory, now: Now) -> Moves {
-        let progress = |slot: u32, attempt: &Attempt| attempt.progress(slot, clients);
-        let is_overdue = |(slot, attempt): &(&u32, &Attempt)| {
-            attempt.give_up_at <= now && progress(**slot, attempt) == Progress::Open
+    pub(crate) fn take_ended(&mut self, clients: &Directory, now: Now) -> SessionMoveCounts {
+        let progress = |slot: u32, attempt: &HandoffAttempt| attempt.progress(slot, clients);
+        let is_overdue = |(slot, attempt): &(&u32, &HandoffAttempt)| {
+            attempt.give_up_at <= now && progress(**slot, attempt) == AttemptProgress::Open
         };
         if let Some((_, attempt)) = self.open.iter().find(is_overdue) {
             self.give_up_on(attempt.to);
         }
-        let mut moves = Moves::default();
-        let mut count =
-            |progress| *if progress == Progress::Moved { &mut moves.moved } else { &mut moves.failed } += 1;
+        let mut moves = SessionMoveCounts::default();
+        let mut count = |progress| {
+            *if progress == AttemptProgress::Moved { &mut moves.moved } else { &mut moves.failed } += 1
+        };
         for (slot, attempt) in
-            self.open.extract_if(.., |slot, attempt| progress(*slot, attempt) != Progress::Open)
+            self.open.extract_if(.., |slot, attempt| progress(*slot, attempt) != AttemptProgress::Open)
         {
             self.open_bytes -= attempt.bytes;
             match progress(slot, &attempt) {
-                Progress::Settled => self.settled.push_back((slot, attempt)),
+                AttemptProgress::Settled => self.settled.push_back((slot, attempt)),
                 end => count(end),
             }
         }
         while let Some((slot, attempt)) =
-            self.settled.pop_front_if(|(slot, attempt)| progress(*slot, attempt) != Progress::Settled)
+            self.settled.pop_front_if(|(slot, attempt)| progress(*slot, attempt) != AttemptProgress::Settled)
         {
             count(progress(slot, &attempt));
         }
@@ -144,16 +148,16 @@ impl Pushes {
     }
 }
 
-impl Attempt {
-    fn progress(&self, slot: u32, clients: &Directory) -> Progress {
+impl HandoffAttempt {
+    fn progress(&self, slot: u32, clients: &Directory) -> AttemptProgress {
         let client = clients.get(slot).filter(|client| Arc::ptr_eq(&client.id, &self.client));
         match client.map(|client| &client.state) {
-            None => Progress::Moved,
+            None => AttemptProgress::Moved,
             Some(State::Leaving(leaving)) if matches!(leaving.step, LeavingStep::Settled { .. }) => {
-                Progress::Settled
+                AttemptProgress::Settled
             }
-            Some(State::Leaving(_) | State::Disconnected(_)) if !self.has_failed => Progress::Open,
-            Some(_) => Progress::Failed,
+            Some(State::Leaving(_) | State::Disconnected(_)) if !self.has_failed => AttemptProgress::Open,
+            Some(_) => AttemptProgress::Failed,
         }
     }
 }

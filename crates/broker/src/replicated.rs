@@ -8,7 +8,7 @@
 //! | `trail` | recent messages and wills, which later messages must not overtake |
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
-//! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
+//! | `walk`, `image`, `import`, `sweep` | walks through all queues: for checkpoints and snapshots, imports, maintenance |
 //! | `replica`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
 //! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
 //! | `rezoning` | new limits for absent sessions |
@@ -36,7 +36,6 @@ mod pace;
 mod packed;
 mod paged;
 pub(crate) mod patience;
-mod patrol;
 pub(crate) mod queue;
 pub(crate) mod records;
 mod relief;
@@ -49,6 +48,7 @@ mod session;
 mod sessions;
 mod shortage;
 mod standing;
+mod sweep;
 pub(crate) mod switch_back;
 mod table;
 pub(crate) mod trail;
@@ -56,15 +56,17 @@ pub(crate) mod unreleased;
 pub(crate) mod wait;
 mod walk;
 
-pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};
-pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
-pub use import::{Import, Known, Remainder};
-pub use item::Mark;
+pub use buffer_query::{
+    BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferStatus, DeadLetterQuery,
+};
+pub use copies::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
+pub use import::{DivergedState, Import, SurvivingQueues};
+pub use item::BufferRecordId;
 pub use notice::Notices;
 pub use patience::{long_wait_ms, short_wait_ms};
-pub use patrol::{QueueMetrics, Survey};
-pub use records::{Buffer, Records, Root, Trigger};
-pub use replica::{Output, Replica, ReplicaMetrics};
-pub use request::Batch;
+pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
+pub use replica::{Replica, ReplicaMetrics, ReplicaOutput};
+pub use request::RequestBatch;
 pub use sessions::Sessions;
-pub use standing::standings;
+pub use standing::member_standings;
+pub use sweep::{QueueMetrics, QueueSurvey};

@@ -1,6 +1,6 @@
-//! The retained messages of a node, one for each topic, in the order of topics. The write with the later stamp wins in any order
-//! of arrival. A deletion is a write too; its tombstone is kept for a while. The store is one of the replicated maps
-//! ([`cluster::Records`]), whose digests nodes compare.
+//! The retained messages of a node, one for each topic, sorted by topic. The write with the later timestamp wins, whatever
+//! the order of arrival. A deletion is a write too; its tombstone is kept for a while. The store is one of the replicated
+//! maps ([`cluster::Records`]), whose digests the nodes compare.
 
 mod removed;
 
@@ -9,21 +9,21 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use cluster::replica::{Buckets, Origin};
+use cluster::replica::{BucketDigests, Origin};
 use cluster::{Records, Stamp, VisitRecords};
 use config::Retainer;
 use mqtt::{Message, MessageRef};
 
 /// The reason why a message is not retained. Subscribers get it nevertheless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum RetainRefusal {
     /// There is no capacity for another topic.
     Full,
     /// The payload is too large.
     TooLarge,
 }
 
-impl std::fmt::Display for Refused {
+impl std::fmt::Display for RetainRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Full => "retainer.max_retained_messages is reached",
@@ -32,38 +32,38 @@ impl std::fmt::Display for Refused {
     }
 }
 
-use crate::sorted::{Code, Keyed, Position, Sorted};
-pub use removed::Removed;
+use crate::sorted::{Keyed, OffsetValueCode, SearchResult, SortedSet};
+pub use removed::Tombstones;
 
-/// The message of each topic. A message of 100 bytes takes some 200.
+/// The retained message of each topic. A message of 100 bytes takes about 200 bytes of memory.
 #[derive(Default)]
 pub struct Retained {
-    /// Ordered by the bytes of their topics, which is also the order of the texts.
-    entries: Sorted<Entry>,
-    /// The size of their messages.
+    /// The retained messages, sorted by the bytes of their topics, which is also the order of the strings.
+    entries: SortedSet<RetainedEntry>,
+    /// The total size of the retained messages.
     bytes: usize,
-    removed: Removed,
+    removed: Tombstones,
     /// Topics by the time at which their message expires, in milliseconds since 1970.
     expiries: BTreeSet<(u64, Box<str>)>,
-    buckets: Buckets,
+    buckets: BucketDigests,
     rules: Retainer,
 }
 
-struct Entry {
+struct RetainedEntry {
     message: Message,
     stamp: Stamp,
-    code: Code,
+    code: OffsetValueCode,
 }
 
 /// A search for messages whose topics match a filter. It can be interrupted and resumed.
 #[derive(Clone, Debug)]
-pub struct Search<'a> {
+pub struct RetainedSearch<'a> {
     pub filter: &'a str,
-    /// The last topic that was looked at; `None`: the search begins.
+    /// The last topic that was examined; `None` at the start of the search.
     pub after: Option<Box<str>>,
-    /// Messages that may still be found; not 0.
+    /// Maximum number of messages that may still be returned; never 0.
     pub messages_left: usize,
-    /// Topics that may still be looked at. At least one always is.
+    /// Maximum number of topics that may still be examined. At least one topic is always examined.
     pub looks_left: usize,
 }
 
@@ -73,45 +73,45 @@ impl Retained {
         Retained { rules, ..Retained::default() }
     }
 
-    /// Replaces the settings. A new lifetime also counts for the messages that are there.
+    /// Replaces the settings. A new expiry interval also applies to the messages that are already retained.
     pub fn set_rules(&mut self, rules: Retainer) {
         let before = std::mem::replace(&mut self.rules, rules);
         if before.expiry_interval != self.rules.expiry_interval {
-            let expiry = |entry: &Entry| {
+            let expiry = |entry: &RetainedEntry| {
                 let message = entry.message.view();
                 Some((self.expires_at(&message, entry.stamp)?, message.topic.into()))
             };
-            self.expiries = self.entries.starting_at(0).filter_map(expiry).collect();
+            self.expiries = self.entries.iter_skipping(0).filter_map(expiry).collect();
         }
     }
 
     /// Whether a message of a client of this node may be retained. Messages that other nodes have accepted, and those on disk,
     /// are not checked.
-    pub fn admits(&self, message: &MessageRef<'_>) -> Result<(), Refused> {
+    pub fn check_limits(&self, message: &MessageRef<'_>) -> Result<(), RetainRefusal> {
         if self.rules.max_payload_size.is_some_and(|max| message.payload.len() > max) {
-            return Err(Refused::TooLarge);
+            return Err(RetainRefusal::TooLarge);
         }
         let full = self.rules.max_retained_messages.is_some_and(|max| self.entries.len() >= max);
         if full && !message.payload.is_empty() && self.find(message.topic).is_none() {
-            return Err(Refused::Full);
+            return Err(RetainRefusal::Full);
         }
         Ok(())
     }
 
     /// Writes the message of a client of this node, if it is admitted. Returns its stamp: `now`, or a later one if the clock is
     /// behind the last write of the topic.
-    pub fn write(&mut self, message: &Message, now: Stamp) -> Result<Stamp, Refused> {
+    pub fn write(&mut self, message: &Message, now: Stamp) -> Result<Stamp, RetainRefusal> {
         let view = message.view();
-        self.admits(&view)?;
+        self.check_limits(&view)?;
         let (position, known) = self.look_up(view.topic);
         let stamp = now.after(known.unwrap_or_default());
         self.replace(position, view.topic, stamp, Some((message, &view)));
         Ok(stamp)
     }
 
-    /// The same for a will, which has its stamp. Returns false if a later write of the topic is known.
-    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<bool, Refused> {
-        self.admits(&message.view())?;
+    /// Like `write`, for a will, which already has its timestamp. Returns false if a later write of the topic is known.
+    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<bool, RetainRefusal> {
+        self.check_limits(&message.view())?;
         Ok(self.put(message, stamp))
     }
 
@@ -153,14 +153,14 @@ impl Retained {
         self.look_up(topic).1
     }
 
-    fn look_up(&self, topic: &str) -> (Position, Option<Stamp>) {
+    fn look_up(&self, topic: &str) -> (SearchResult, Option<Stamp>) {
         let position = self.entries.find(topic.as_bytes());
         (position, self.entries.at(position).map(|e| e.stamp).or_else(|| self.removed.get(topic)))
     }
 
     /// Continues a search: adds messages with matching topics in the order of topics, without those that have expired at
     /// `unix_ms`. Ranges of topics that cannot match are skipped. Returns true if there may be more.
-    pub fn matches(&self, search: &mut Search<'_>, unix_ms: u64, into: &mut Vec<Message>) -> bool {
+    pub fn matches(&self, search: &mut RetainedSearch<'_>, unix_ms: u64, into: &mut Vec<Message>) -> bool {
         let mut from = match &search.after {
             Some(topic) => Bound::Excluded(Cow::Owned(topic.to_string())),
             None => Bound::Included(Cow::Borrowed(first_candidate(search.filter))),
@@ -170,7 +170,7 @@ impl Retained {
         let mut last = None;
         'seek: loop {
             let low = from.as_ref().map(|topic| topic.as_bytes());
-            for entry in self.entries.from(low) {
+            for entry in self.entries.iter_from(low) {
                 if let Some(last) = last
                     && (search.messages_left == 0 || search.looks_left == 0)
                 {
@@ -180,19 +180,19 @@ impl Retained {
                 search.looks_left = search.looks_left.saturating_sub(1);
                 let view = entry.message.view();
                 last = Some(view.topic);
-                match step(search.filter, view.topic) {
-                    Step::Matches => {
+                match next_search_step(search.filter, view.topic) {
+                    SearchStep::Matches => {
                         if self.expires_at(&view, entry.stamp).is_none_or(|at| at > unix_ms) {
                             into.push(entry.message.clone());
                             search.messages_left -= 1;
                         }
                     }
-                    Step::Next => {}
-                    Step::Seek(to) => {
+                    SearchStep::Next => {}
+                    SearchStep::Seek(to) => {
                         from = Bound::Included(Cow::Owned(to));
                         continue 'seek;
                     }
-                    Step::End => return false,
+                    SearchStep::End => return false,
                 }
             }
             return false;
@@ -201,31 +201,34 @@ impl Retained {
 
     /// All messages in the order of topics.
     pub fn iter(&self) -> impl Iterator<Item = (&Message, Stamp)> {
-        self.after(None)
+        self.iter_after(None)
     }
 
-    /// The messages behind a topic, in the order of topics.
-    pub fn after<'a>(&'a self, topic: Option<&str>) -> impl Iterator<Item = (&'a Message, Stamp)> + use<'a> {
+    /// Iterates over the messages whose topics sort after `topic`, in the order of topics.
+    pub fn iter_after<'a>(
+        &'a self,
+        topic: Option<&str>,
+    ) -> impl Iterator<Item = (&'a Message, Stamp)> + use<'a> {
         let low = topic.map_or(Bound::Unbounded, |topic| Bound::Excluded(topic.as_bytes()));
-        self.entries.from(low).map(|e| (&e.message, e.stamp))
+        self.entries.iter_from(low).map(|e| (&e.message, e.stamp))
     }
 
     /// The messages in the order of topics, without the first `skip`.
     pub fn iter_from(&self, skip: usize) -> impl Iterator<Item = &Message> {
-        self.entries.starting_at(skip).map(|e| &e.message)
+        self.entries.iter_skipping(skip).map(|e| &e.message)
     }
 
-    /// Topics whose message has expired at `unix_ms`, at most `limit`. Searches do not find them any more; the owner of the
+    /// Returns at most `limit` topics whose message has expired at `unix_ms`. Searches no longer find them; the owner of the
     /// replicated map has to remove them.
-    pub fn expired(&self, unix_ms: u64, limit: usize) -> Vec<String> {
+    pub fn expired_topics(&self, unix_ms: u64, limit: usize) -> Vec<String> {
         let over = self.expiries.iter().take_while(|(at, _)| *at <= unix_ms).take(limit);
         over.map(|(_, topic)| topic.to_string()).collect()
     }
 
     /// The oldest tombstone if tombstones take too much memory. It has to be removed by [`Records::purge`] before the next
     /// deletion.
-    pub fn one_deletion_too_many(&self) -> Option<Arc<str>> {
-        self.removed.one_too_many()
+    pub fn excess_tombstone(&self) -> Option<Arc<str>> {
+        self.removed.oldest_if_over_limit()
     }
 
     /// Removes everything, tombstones included: for a node that joins or leaves a cluster.
@@ -233,7 +236,7 @@ impl Retained {
         *self = Retained::new(self.rules.clone());
     }
 
-    /// Messages retained.
+    /// The number of retained messages.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -251,7 +254,7 @@ impl Retained {
     /// Replaces the message or tombstone of a topic. A message without a payload leaves a tombstone.
     fn replace(
         &mut self,
-        position: Position,
+        position: SearchResult,
         topic: &str,
         stamp: Stamp,
         message: Option<(&Message, &MessageRef<'_>)>,
@@ -265,8 +268,10 @@ impl Retained {
                 }
                 self.bytes += message.as_bytes().len();
                 self.buckets.add(topic.as_bytes(), stamp);
-                self.entries
-                    .replace_at(position, Entry { message: message.clone(), stamp, code: Code::default() })
+                self.entries.replace_at(
+                    position,
+                    RetainedEntry { message: message.clone(), stamp, code: OffsetValueCode::default() },
+                )
             }
             None => {
                 self.removed.insert(topic, stamp);
@@ -290,14 +295,14 @@ impl Retained {
     /// The time at which a message expires, in milliseconds since 1970.
     fn expires_at(&self, message: &MessageRef<'_>, stamp: Stamp) -> Option<u64> {
         let own = message.expiry.map(|secs| message.created.0.saturating_add(u64::from(secs) * 1000));
-        // A will is published after the time of its stamp.
-        let written = if crate::will::is_of_will(stamp) { message.created.0 } else { stamp.unix_millis() };
+        // A will is published later than its timestamp says, so its creation time is used.
+        let written = if crate::will::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
         let rule = self.rules.expiry_interval.map(|time| written + time.as_millis() as u64);
         own.or(rule)
     }
 }
 
-/// Keys are topics, values messages in their canonical encoding.
+/// The keys are topics, and the values are messages in their canonical encoding.
 impl Records for Retained {
     fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         self.stamp(std::str::from_utf8(key).ok()?)
@@ -324,17 +329,17 @@ impl Records for Retained {
     fn scan(&self, after: Option<&[u8]>, visit: &mut VisitRecords<'_>) {
         let text = after.map(|key| String::from_utf8_lossy(key).into_owned());
         let low = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut live = self.entries.from(low).peekable();
-        let mut gone = self.removed.after(text.as_deref()).peekable();
+        let mut live = self.entries.iter_from(low).peekable();
+        let mut gone = self.removed.iter_after(text.as_deref()).peekable();
         loop {
             let go_on = match (live.peek(), gone.peek()) {
                 (Some(entry), Some((topic, _))) if entry.key() > topic.as_bytes() => {
-                    next_gone(&mut gone, visit)
+                    visit_next_tombstone(&mut gone, visit)
                 }
                 (Some(_), _) => {
                     live.next().is_some_and(|e| visit(e.key(), e.stamp, Some(e.message.as_bytes())))
                 }
-                (None, Some(_)) => next_gone(&mut gone, visit),
+                (None, Some(_)) => visit_next_tombstone(&mut gone, visit),
                 (None, None) => false,
             };
             if !go_on {
@@ -349,83 +354,90 @@ impl Records for Retained {
         }
     }
 
-    fn buckets(&self) -> &Buckets {
+    fn buckets(&self) -> &BucketDigests {
         &self.buckets
     }
 }
 
-fn next_gone<'a>(gone: &mut impl Iterator<Item = (&'a str, Stamp)>, visit: &mut VisitRecords<'_>) -> bool {
+fn visit_next_tombstone<'a>(
+    gone: &mut impl Iterator<Item = (&'a str, Stamp)>,
+    visit: &mut VisitRecords<'_>,
+) -> bool {
     gone.next().is_some_and(|(topic, stamp)| visit(topic.as_bytes(), stamp, None))
 }
 
-impl Keyed for Entry {
+impl Keyed for RetainedEntry {
     fn key(&self) -> &[u8] {
         self.message.topic_bytes()
     }
 
-    fn code(&self) -> Option<Code> {
+    fn code(&self) -> Option<OffsetValueCode> {
         Some(self.code)
     }
 
-    fn set_code(&mut self, code: Code) {
+    fn set_code(&mut self, code: OffsetValueCode) {
         self.code = code;
     }
 }
 
 /// The next step of a search after it has looked at a topic.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum SearchStep {
     Matches,
     /// Look at the next topic.
     Next,
-    /// Go on with the first topic that is not before this one.
+    /// Continue with the first topic that sorts at or after this string.
     Seek(String),
     /// No other topic can match.
     End,
 }
 
-/// The first topic that can match: the levels before the first wildcard.
+/// A lower bound for the topics that can match: the levels of the filter before its first wildcard.
 fn first_candidate(filter: &str) -> &str {
     let wildcard = filter.bytes().position(|byte| matches!(byte, b'+' | b'#')).unwrap_or(filter.len());
     filter[..wildcard].trim_end_matches('/')
 }
 
-/// Decides how to go on behind a topic. Topics are ordered by bytes: those below a level `l` are from `l/` to before `l0`, as `0`
-/// follows `/`. `l` itself comes earlier, and siblings like `l!` are between the two.
-fn step(filter: &str, topic: &str) -> Step {
+/// Decides how a search continues after a topic. Topics are sorted by bytes, so those below a level `l` run from `l/` to
+/// before `l0`, as `0` follows `/`. `l` itself comes earlier, and siblings like `l!` lie between `l` and `l/`.
+fn next_search_step(filter: &str, topic: &str) -> SearchStep {
     // The end of the last level that a `+` has matched.
     let mut last_plus: Option<usize> = None;
     let mut at = 0;
     let mut levels = topic.split('/');
     for (depth, wanted) in filter.split('/').enumerate() {
         if depth == 0 && topic.starts_with('$') && matches!(wanted, "+" | "#") {
-            return Step::Seek("%".to_owned());
+            return SearchStep::Seek("%".to_owned());
         }
         if wanted == "#" {
-            return Step::Matches;
+            return SearchStep::Matches;
         }
-        // The topic is shorter than the filter. Longer ones follow it.
-        let Some(level) = levels.next() else { return Step::Next };
+        // The topic has fewer levels than the filter. Longer topics follow it in the sort order.
+        let Some(level) = levels.next() else { return SearchStep::Next };
         let end = at + level.len();
         if wanted == "+" {
             last_plus = Some(end);
         } else if level != wanted {
             let exact = format!("{}{wanted}", &topic[..at]);
             if topic < exact.as_str() {
-                return Step::Seek(exact);
+                return SearchStep::Seek(exact);
             }
             let below = exact + "/";
-            return if topic < below.as_str() { Step::Seek(below) } else { past(topic, last_plus) };
+            return if topic < below.as_str() {
+                SearchStep::Seek(below)
+            } else {
+                skip_subtree(topic, last_plus)
+            };
         }
         at = end + 1;
     }
-    // A topic longer than the filter is below a level at which matching topics end.
-    if levels.next().is_none() { Step::Matches } else { past(topic, Some(at - 1)) }
+    // The topic has more levels than the filter, so no other topic below the last matched level can match.
+    if levels.next().is_none() { SearchStep::Matches } else { skip_subtree(topic, Some(at - 1)) }
 }
 
 /// Skips all topics below the level that ends at `end`.
-fn past(topic: &str, end: Option<usize>) -> Step {
-    end.map_or(Step::End, |end| Step::Seek(format!("{}0", &topic[..end])))
+fn skip_subtree(topic: &str, end: Option<usize>) -> SearchStep {
+    end.map_or(SearchStep::End, |end| SearchStep::Seek(format!("{}0", &topic[..end])))
 }
 
 #[cfg(test)]
@@ -455,7 +467,7 @@ mod tests {
     fn topics(store: &Retained, filter: &str, limit: usize) -> Vec<String> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
-            let mut search = Search { filter, after, messages_left: limit, looks_left: 3 };
+            let mut search = RetainedSearch { filter, after, messages_left: limit, looks_left: 3 };
             let more = store.matches(&mut search, 2000, &mut all);
             if !more {
                 return all.iter().map(|m| m.view().topic.to_owned()).collect();
@@ -498,7 +510,7 @@ mod tests {
                 25..30 => drop(store.write(&message(&topic, "longer", None), stamp)),
                 _ => drop(store.put(&message(&topic, "x", None), stamp)),
             }
-            let mut held = Buckets::default();
+            let mut held = BucketDigests::default();
             store.scan(None, &mut |key, stamp, value| {
                 if value.is_some() {
                     held.add(key, stamp);
@@ -565,12 +577,12 @@ mod tests {
 
     #[test]
     fn a_search_skips_topics_that_cannot_match() {
-        assert_eq!(step("a/+/c", "a/b/d"), Step::Seek("a/b0".into()));
-        assert_eq!(step("a/+/c", "a/b/a/x"), Step::Seek("a/b/c".into()));
-        assert_eq!(step("a/b", "a/b/c"), Step::Seek("a/b0".into()));
-        assert_eq!(step("a/#", "a!"), Step::Seek("a/".into()));
-        assert_eq!(step("a/#", "b"), Step::End);
-        assert_eq!(step("+/x", "$SYS/x"), Step::Seek("%".into()));
+        assert_eq!(next_search_step("a/+/c", "a/b/d"), SearchStep::Seek("a/b0".into()));
+        assert_eq!(next_search_step("a/+/c", "a/b/a/x"), SearchStep::Seek("a/b/c".into()));
+        assert_eq!(next_search_step("a/b", "a/b/c"), SearchStep::Seek("a/b0".into()));
+        assert_eq!(next_search_step("a/#", "a!"), SearchStep::Seek("a/".into()));
+        assert_eq!(next_search_step("a/#", "b"), SearchStep::End);
+        assert_eq!(next_search_step("+/x", "$SYS/x"), SearchStep::Seek("%".into()));
     }
 
     #[test]
@@ -578,12 +590,12 @@ mod tests {
         let rules =
             Retainer { max_retained_messages: Some(1), max_payload_size: Some(3), ..Retainer::default() };
         let mut store = Retained::new(rules);
-        assert_eq!(store.admits(&message("t", "four", None).view()), Err(Refused::TooLarge));
-        assert_eq!(store.admits(&message("t", "x", None).view()), Ok(()));
+        assert_eq!(store.check_limits(&message("t", "four", None).view()), Err(RetainRefusal::TooLarge));
+        assert_eq!(store.check_limits(&message("t", "x", None).view()), Ok(()));
         store.put(&message("t", "x", None), at(1));
-        assert_eq!(store.admits(&message("u", "x", None).view()), Err(Refused::Full));
-        assert_eq!(store.admits(&message("t", "y", None).view()), Ok(()));
-        assert_eq!(store.admits(&message("u", "", None).view()), Ok(()));
+        assert_eq!(store.check_limits(&message("u", "x", None).view()), Err(RetainRefusal::Full));
+        assert_eq!(store.check_limits(&message("t", "y", None).view()), Ok(()));
+        assert_eq!(store.check_limits(&message("u", "", None).view()), Ok(()));
     }
 
     #[test]
@@ -593,17 +605,17 @@ mod tests {
         store.put(&message("u", "x", Some(2)), at(1));
         store.put(&message("v", "x", None), at(1));
         assert_eq!(topics(&store, "#", 9), ["u", "v"]);
-        assert_eq!(store.expired(2000, 9), ["t"]);
+        assert_eq!(store.expired_topics(2000, 9), ["t"]);
         store.delete("t", at(2));
         store.put(&message("u", "x", None), at(2));
-        assert!(store.expired(u64::MAX, 9).is_empty());
+        assert!(store.expired_topics(u64::MAX, 9).is_empty());
         // The rule of the broker counts from the write.
         let mut store = Retained::new(Retainer {
             expiry_interval: Some(std::time::Duration::from_secs(1)),
             ..Retainer::default()
         });
         store.put(&message("t", "x", None), at(500 << 16));
-        assert_eq!((store.expired(1499, 9).len(), store.expired(1500, 9).len()), (0, 1));
+        assert_eq!((store.expired_topics(1499, 9).len(), store.expired_topics(1500, 9).len()), (0, 1));
     }
 
     #[test]

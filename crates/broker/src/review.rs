@@ -6,28 +6,28 @@ use mqtt::{Message, QoS};
 use crate::client::ConnId;
 use crate::profile::OwnedProfile;
 
-/// The result of a review.
+/// The decision of an external process about a message that has waited for it.
 #[derive(Debug)]
-pub enum Revision {
+pub enum ReviewResult {
     Keep,
-    /// The shard checks these parts, and drops the message if one is invalid.
+    /// Replaces these parts of the message. The shard validates them, and drops the message if one is invalid.
     Change {
         topic: String,
         payload: Vec<u8>,
         qos: u32,
     },
-    /// The publisher is answered as if nobody had subscribed.
+    /// Drops the message. The publisher is answered as if nobody had subscribed.
     Drop,
 }
 
 /// A message of a client, or its will, that waits for [`crate::Shard::reviewed`].
-pub struct Postponed {
+pub struct PostponedMessage {
     pub message: Message,
-    /// A copy, as the session may end meanwhile.
+    /// A copy of the client's profile, as the session may end while the message waits.
     pub(crate) client: OwnedProfile,
     pub(crate) packet: Option<PostponedPacket>,
-    /// Only a will has it.
-    pub(crate) end: Option<crate::will::End>,
+    /// The end of the connection. It is set only for a will.
+    pub(crate) end: Option<crate::will::ConnectionEnd>,
 }
 
 #[derive(Clone, Copy)]
@@ -39,9 +39,9 @@ pub(crate) struct PostponedPacket {
     pub is_dup: bool,
 }
 
-impl Postponed {
-    /// True if its packet gets an acknowledgement.
-    pub fn is_answered(&self) -> bool {
+impl PostponedMessage {
+    /// True if the message came in a PUBLISH that gets an acknowledgement.
+    pub fn needs_ack(&self) -> bool {
         self.packet.is_some_and(|packet| packet.ack.qos() > QoS::AtMostOnce)
     }
 

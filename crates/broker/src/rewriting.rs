@@ -1,4 +1,4 @@
-//! The question whether an observer replaces a topic or a filter, and its answer. The ACL has seen the original.
+//! Types for asking observers whether they rewrite a topic or a filter. The ACL has already checked the original.
 
 use crate::event::Profile;
 
@@ -23,7 +23,7 @@ impl<'a> From<Profile<'a>> for ClientNames<'a> {
     }
 }
 
-/// A rule applies, but gives no valid topic or filter. The message or the subscription is refused.
+/// The error that a rewrite rule applies, but gives no valid topic or filter. The message or the subscription is refused.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidRewrite;
 

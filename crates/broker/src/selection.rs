@@ -1,4 +1,5 @@
-//! The events that observers want. A shard asks before it builds an event, and its driver asks who gets one.
+//! The events that observers want. A shard checks the selection before it builds an event, and its driver looks up the
+//! receivers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,11 +13,11 @@ use crate::routes::{Member, Table};
 
 /// The events that one observer wants.
 #[derive(Clone)]
-pub struct Selector(Vec<(u32, Scope)>);
+pub struct Selector(Vec<(u32, SelectorScope)>);
 
 /// The messages or clients that an observer watches.
 #[derive(Clone)]
-pub enum Scope {
+pub enum SelectorScope {
     All,
     /// Messages that match one of these topic filters.
     Topics(Vec<String>),
@@ -28,41 +29,41 @@ pub enum Scope {
 
 impl Selector {
     /// Selects the events of these kinds within a scope.
-    pub fn new(kinds: &[EventKind], scope: Scope) -> Selector {
+    pub fn new(kinds: &[EventKind], scope: SelectorScope) -> Selector {
         Selector(Vec::new()).and(kinds, scope)
     }
 
-    /// Also selects these.
-    pub fn and(mut self, kinds: &[EventKind], scope: Scope) -> Selector {
-        let kinds = kinds.iter().fold(0, |all, kind| all | bit(*kind));
+    /// Also selects the events of these kinds within this scope.
+    pub fn and(mut self, kinds: &[EventKind], scope: SelectorScope) -> Selector {
+        let kinds = kinds.iter().fold(0, |all, kind| all | event_kind_bit(*kind));
         self.0.extend((kinds != 0).then_some((kinds, scope)));
         self
     }
 }
 
-const fn bit(kind: EventKind) -> u32 {
+const fn event_kind_bit(kind: EventKind) -> u32 {
     1 << kind as u32
 }
 
-/// The kinds that are about messages.
-const OF_MESSAGES: u32 = !(bit(EventKind::Publishing) - 1);
+/// The bit mask of the event kinds that are about messages.
+const OF_MESSAGES: u32 = !(event_kind_bit(EventKind::Publishing) - 1);
 
 /// The selectors of all observers of a shard. An observer is known by its position among them.
 #[derive(Clone, Default)]
 pub struct Selection {
-    /// The kinds of all selectors together.
+    /// The bit mask of the event kinds that any selector wants.
     kinds: u32,
-    by_topic: Option<Arc<Table<Entry>>>,
-    others: Vec<(Entry, Scope)>,
+    by_topic: Option<Arc<Table<ObserverEntry>>>,
+    others: Vec<(ObserverEntry, SelectorScope)>,
 }
 
 #[derive(Clone, Copy)]
-struct Entry {
+struct ObserverEntry {
     observer: usize,
     kinds: u32,
 }
 
-impl Member for Entry {
+impl Member for ObserverEntry {
     fn key(&self) -> u64 {
         (self.observer as u64) << 32 | u64::from(self.kinds)
     }
@@ -76,10 +77,10 @@ impl Selection {
         let parts =
             selectors.into_iter().enumerate().flat_map(|(at, all)| all.0.iter().map(move |part| (at, part)));
         for (observer, (kinds, scope)) in parts {
-            let entry = Entry { observer, kinds: *kinds };
+            let entry = ObserverEntry { observer, kinds: *kinds };
             all.kinds |= kinds;
             match scope {
-                Scope::Topics(filters) => {
+                SelectorScope::Topics(filters) => {
                     filters.iter().for_each(|filter| _ = by_topic.insert(&**filter, entry))
                 }
                 scope => all.others.push((entry, scope.clone())),
@@ -91,10 +92,10 @@ impl Selection {
     /// True if some observer wants events of this kind. An event that nobody wants costs only this test.
     #[inline(always)]
     pub fn has(&self, kind: EventKind) -> bool {
-        self.kinds & bit(kind) != 0
+        self.kinds & event_kind_bit(kind) != 0
     }
 
-    /// The observers that want an event, in their order and each once.
+    /// The positions of the observers that want an event, sorted and without duplicates.
     pub fn observers(
         &self,
         kind: EventKind,
@@ -102,8 +103,8 @@ impl Selection {
         message: Option<&MessageRef<'_>>,
     ) -> SmallVec<[usize; 8]> {
         let mut found = SmallVec::new();
-        self.find(client, message, |entry| {
-            found.extend((entry.kinds & bit(kind) != 0).then_some(entry.observer))
+        self.for_each_match(client, message, |entry| {
+            found.extend((entry.kinds & event_kind_bit(kind) != 0).then_some(entry.observer))
         });
         found.sort_unstable();
         found.dedup();
@@ -118,11 +119,11 @@ impl Selection {
         message: Option<&MessageRef<'_>>,
     ) -> bool {
         let mut kinds = 0;
-        self.find(client, message, |entry| kinds |= entry.kinds);
+        self.for_each_match(client, message, |entry| kinds |= entry.kinds);
         kinds & OF_MESSAGES != 0
     }
 
-    /// False if no observer wants an event of a message to this topic, whichever clients take part.
+    /// False if no observer wants any event about a message to this topic, whoever publishes or receives it.
     #[inline]
     pub(crate) fn may_watch(&self, topic: &str) -> bool {
         self.kinds & OF_MESSAGES != 0 && {
@@ -132,20 +133,22 @@ impl Selection {
         }
     }
 
-    fn find(
+    fn for_each_match(
         &self,
         client: Option<ClientIdentity<'_>>,
         message: Option<&MessageRef<'_>>,
-        mut found: impl FnMut(&Entry),
+        mut found: impl FnMut(&ObserverEntry),
     ) {
-        let includes = |scope: &Scope| match scope {
-            Scope::All => true,
-            Scope::Topics(_) => false,
-            Scope::Client(id) => {
+        let includes = |scope: &SelectorScope| match scope {
+            SelectorScope::All => true,
+            SelectorScope::Topics(_) => false,
+            SelectorScope::Client(id) => {
                 client.is_some_and(|client| client.client_id == id)
                     || message.is_some_and(|message| message.publisher_id() == id.as_bytes())
             }
-            Scope::Addresses(test) => client.is_some_and(|client| test(client.peer.ip().to_canonical())),
+            SelectorScope::Addresses(test) => {
+                client.is_some_and(|client| test(client.peer.ip().to_canonical()))
+            }
         };
         self.others.iter().filter(|(_, scope)| includes(scope)).for_each(|(entry, _)| found(entry));
         if let Some(message) = message {
@@ -154,7 +157,7 @@ impl Selection {
     }
 
     #[inline(never)]
-    fn find_by_topic(&self, topic: &str, mut found: impl FnMut(&Entry)) {
+    fn find_by_topic(&self, topic: &str, mut found: impl FnMut(&ObserverEntry)) {
         if let Some(table) = &self.by_topic {
             table.matches(topic, |_, entries| entries.iter().for_each(&mut found));
         }

@@ -1,7 +1,9 @@
-//! The log of stored sessions. Each entry has the difference between what sessions are and what the session log says about them. So a
-//! change of a session needs no record of its own: it only has to be noted that the session has changed.
+//! The log of the sessions that are stored on the local disk. Each entry has the difference between the sessions and what
+//! the log already says about them. So a change of a session needs no record of its own: the session only has to be marked
+//! as changed.
 //!
-//! An old entry can be removed when all its sessions are written whole in later ones. The session log sees to that by itself.
+//! An old entry can be removed once all its sessions are written in full in later entries. The session log arranges that by
+//! itself.
 
 mod record;
 mod stored;
@@ -14,7 +16,7 @@ use config::SessionDurability;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::Message;
-use mqtt::session::Entry;
+use mqtt::session::InflightEntry;
 use smallvec::SmallVec;
 
 use crate::client::{Client, State};
@@ -22,15 +24,15 @@ use crate::mailbox::QueuedMessage;
 use crate::shrink::Shrink;
 use crate::subscription::Subscription;
 use crate::subscriptions::Subscriptions;
-use record::Writer;
+use record::LogEntryWriter;
 
-pub(crate) use stored::{Header, encode_header};
+pub(crate) use stored::{SessionHeader, encode_header};
 pub use stored::{StoredSession, StoredSessions};
 
-/// Bytes that the session log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that
-/// took more than half of the time of a busy node.
+/// Bytes that the session log may have beyond twice the size of its sessions. The store's compaction copies the kept entries
+/// again and again: with 64 MiB that took more than half of the time of a busy node.
 const SPARE_BYTES: usize = 1 << 20;
-/// Sessions that are written whole in one turn, so that old entries can be removed.
+/// Maximum number of sessions that are rewritten in full in one turn, so that old entries can be removed.
 const RENEWED_A_TURN: usize = 64;
 /// Bytes of a message in the session log beyond the message itself, roughly.
 const MESSAGE_BYTES: usize = 32;
@@ -38,7 +40,7 @@ const MESSAGE_BYTES: usize = 32;
 /// The next entry of a shard's log.
 #[derive(Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Entries are numbered without gaps.
+    /// The sequence number of the entry. Entries are numbered without gaps.
     pub number: u64,
     pub bytes: Vec<u8>,
     /// The entries before this number are not needed any more.
@@ -49,14 +51,14 @@ pub struct LogEntry {
 #[derive(Default)]
 pub(crate) struct SessionLog {
     /// The sessions as the session log describes them, by slot.
-    known: HashMap<u32, Known, FixedState>,
-    /// The entries in which sessions are whole, with their slots. Some are outdated.
+    known: HashMap<u32, LoggedSession, FixedState>,
+    /// The number of the entry in which each session was written in full, with the session's slot. Some pairs are outdated.
     whole: VecDeque<(u64, u32)>,
     /// Number of the next entry.
     next: u64,
-    /// Sizes of the entries that are needed.
+    /// The sizes of the entries that are still needed.
     sizes: VecDeque<usize>,
-    /// The sum of these.
+    /// The sum of `sizes`.
     bytes: usize,
     /// Bytes that all sessions would take if they were written now, roughly.
     live: usize,
@@ -66,26 +68,27 @@ pub(crate) struct SessionLog {
 }
 
 /// A session as the session log describes it.
-struct Known {
+struct LoggedSession {
     id: Arc<str>,
-    /// The entry in which the session is whole, and its bytes there without those of messages.
+    /// The entry in which the session was last written in full. `bytes` is its size there, without its messages.
     whole_in: u64,
     bytes: usize,
-    /// A hash of its header.
+    /// A hash of the session's header, to detect changes.
     header: u64,
     subscriptions: Box<[Subscription]>,
-    messages: VecDeque<KnownMessage>,
+    messages: VecDeque<LoggedMessage>,
 }
 
-/// A message that a session has. Unsent ones have the packet identifier 0, released ones no message.
-struct KnownMessage {
+/// A message of a session as the log has it. An unsent message has packet identifier 0; after its PUBREC, `message` is
+/// `None`.
+struct LoggedMessage {
     message: Option<Message>,
-    /// Tells deliveries of one message for several subscriptions apart, while they wait.
+    /// Distinguishes queued copies of the same message that belong to different subscriptions.
     delivery: u32,
     packet_id: u16,
 }
 
-impl KnownMessage {
+impl LoggedMessage {
     fn bytes(&self) -> usize {
         MESSAGE_BYTES + self.message.as_ref().map_or(0, |message| message.as_bytes().len())
     }
@@ -93,34 +96,34 @@ impl KnownMessage {
 
 /// A message that a session has now.
 #[derive(Clone, Copy)]
-enum Present<'a> {
-    Sent(&'a Entry),
+enum CurrentMessage<'a> {
+    Sent(&'a InflightEntry),
     Waiting(&'a QueuedMessage),
 }
 
-impl<'a> Present<'a> {
+impl<'a> CurrentMessage<'a> {
     fn message(self) -> Option<&'a Message> {
         match self {
-            Present::Sent(entry) => entry.message(),
-            Present::Waiting(queued) => Some(&queued.message),
+            CurrentMessage::Sent(entry) => entry.message(),
+            CurrentMessage::Waiting(queued) => Some(&queued.message),
         }
     }
 
-    fn delivery(self) -> u32 {
-        if let Present::Waiting(queued) = self { queued.options ^ queued.group } else { 0 }
+    fn delivery_key(self) -> u32 {
+        if let CurrentMessage::Waiting(queued) = self { queued.options ^ queued.group } else { 0 }
     }
 
     fn packet_id(self) -> u16 {
-        if let Present::Sent(entry) = self { entry.packet_id() } else { 0 }
+        if let CurrentMessage::Sent(entry) = self { entry.packet_id() } else { 0 }
     }
 
-    /// Whether the session log knows this message by that entry.
-    fn is(self, known: &KnownMessage) -> bool {
+    /// True if `known` is the session log's record of this message.
+    fn matches_logged(self, known: &LoggedMessage) -> bool {
         match (&known.message, self.message()) {
-            // An unacknowledged message never waits again.
+            // A message that was sent never goes back into the queue, so its packet identifier identifies it.
             _ if known.packet_id != 0 => known.packet_id == self.packet_id(),
             (Some(message), Some(now)) => {
-                let is_same = self.packet_id() != 0 || known.delivery == self.delivery();
+                let is_same = self.packet_id() != 0 || known.delivery == self.delivery_key();
                 is_same && std::ptr::eq(message.as_bytes(), now.as_bytes())
             }
             _ => false,
@@ -136,30 +139,32 @@ impl Client {
 }
 
 impl SessionLog {
-    /// Has the next entry of a session repeat its header. The hash misses a new address, and a new will in the memory of an earlier one.
-    pub(crate) fn renew_header(&mut self, slot: u32) {
+    /// Forces the next entry to rewrite a session's header. The hash does not detect a new address, or a new will in the
+    /// memory of an old will.
+    pub(crate) fn invalidate_header(&mut self, slot: u32) {
         if let Some(known) = self.known.get_mut(&slot) {
             known.header = 0;
         }
     }
 
-    /// Makes the next entry. `changed`: the slots of sessions that may have changed. `client`: the client of a slot.
-    pub(crate) fn entry<'a>(
+    /// Builds the next log entry. `changed` has the slots of sessions that may have changed, and `client` looks up the
+    /// client of a slot.
+    pub(crate) fn build_next_entry<'a>(
         &mut self,
         mut changed: Vec<u32>,
         client: impl Fn(u32) -> Option<&'a Client>,
         subscriptions: &Subscriptions,
     ) -> Option<LogEntry> {
-        self.renew_oldest(&mut changed, &client);
-        let mut writer = Writer::default();
+        self.schedule_full_rewrites(&mut changed, &client);
+        let mut writer = LogEntryWriter::default();
         for &slot in &changed {
             match client(slot).filter(|client| client.belongs_on_disk()) {
-                // A session in transit from or to another node is written when it has arrived, or stays.
+                // A session in a handoff is written only after it has arrived, or after the handoff was cancelled.
                 Some(client) if !client.is_here() => {}
-                Some(client) => self.write(slot, client, subscriptions, &mut writer),
+                Some(client) => self.write_session_changes(slot, client, subscriptions, &mut writer),
                 None => {
                     if self.forget(slot) {
-                        writer.end(slot);
+                        writer.end_session(slot);
                     }
                 }
             }
@@ -169,7 +174,7 @@ impl SessionLog {
         {
             assert!(self.described.apply(&bytes), "an entry fits those before it");
             let present = changed.iter().filter_map(|slot| Some((*slot, client(*slot)?)));
-            present.for_each(|(slot, client)| self.check(slot, client, subscriptions));
+            present.for_each(|(slot, client)| self.assert_matches_session(slot, client, subscriptions));
         }
         let number = self.next;
         self.next += 1;
@@ -179,30 +184,34 @@ impl SessionLog {
         Some(LogEntry { number, bytes, first_needed })
     }
 
-    /// The sessions in the session log.
+    /// The number of sessions in the session log.
     pub(crate) fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// The size of the entries that are needed.
+    /// The total size of the entries that are still needed.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Checks that the session log describes a session as it is.
+    /// Asserts that the session log describes a session exactly as it is now.
     #[cfg(debug_assertions)]
-    pub(crate) fn check(&self, slot: u32, client: &Client, subscriptions: &Subscriptions) {
+    pub(crate) fn assert_matches_session(&self, slot: u32, client: &Client, subscriptions: &Subscriptions) {
         if client.belongs_on_disk() && client.is_here() {
-            let (mut whole, mut writer) = (SessionLog::default(), Writer::default());
-            whole.write(slot, client, subscriptions, &mut writer);
+            let (mut whole, mut writer) = (SessionLog::default(), LogEntryWriter::default());
+            whole.write_session_changes(slot, client, subscriptions, &mut writer);
             whole.described.apply(&writer.finish().unwrap_or_default());
             let [whole, described] = [&whole, self].map(|log| format!("{:?}", log.described.get(slot)));
             assert_eq!(described, whole, "the log describes the session");
         }
     }
 
-    /// Forgets the sessions that were written whole longest ago if the session log is long, so that they are written whole again.
-    fn renew_oldest<'a>(&mut self, changed: &mut Vec<u32>, client: impl Fn(u32) -> Option<&'a Client>) {
+    /// If the session log is too long, marks the sessions with the oldest full records to be written in full again.
+    fn schedule_full_rewrites<'a>(
+        &mut self,
+        changed: &mut Vec<u32>,
+        client: impl Fn(u32) -> Option<&'a Client>,
+    ) {
         if self.bytes <= 2 * self.live + SPARE_BYTES {
             return;
         }
@@ -210,13 +219,13 @@ impl SessionLog {
             let Some(&(number, slot)) = self.whole.front() else { return };
             if self.known.get(&slot).is_some_and(|known| known.whole_in == number) {
                 match client(slot).filter(|client| client.belongs_on_disk()) {
-                    // It can only be written when it has arrived, or stays.
+                    // A session in a handoff can be written only after it has arrived, or after the handoff was cancelled.
                     Some(client) if !client.is_here() => return,
                     Some(_) => {
                         self.forget(slot);
                         changed.push(slot);
                     }
-                    // Its end is written in this entry.
+                    // The session has ended, and its end is written in this entry.
                     None => {}
                 }
             }
@@ -224,14 +233,14 @@ impl SessionLog {
         }
     }
 
-    /// Returns false if the session log does not know the session.
+    /// Removes the log's record of a session. Returns false if the session log does not know the session.
     fn forget(&mut self, slot: u32) -> bool {
         let Some(known) = self.known.remove(&slot) else { return false };
-        self.live -= known.bytes + known.messages.iter().map(KnownMessage::bytes).sum::<usize>();
+        self.live -= known.bytes + known.messages.iter().map(LoggedMessage::bytes).sum::<usize>();
         true
     }
 
-    /// Drops the sizes of entries that are not needed any more. Returns the number of the first one that is.
+    /// Drops the sizes of the entries that are no longer needed. Returns the number of the first entry that is still needed.
     fn drop_outdated(&mut self) -> u64 {
         let known = &self.known;
         while self
@@ -248,16 +257,22 @@ impl SessionLog {
         first_needed
     }
 
-    /// Writes what has changed of a session.
-    fn write(&mut self, slot: u32, client: &Client, subscriptions: &Subscriptions, writer: &mut Writer) {
+    /// Writes the changes of a session since its last record.
+    fn write_session_changes(
+        &mut self,
+        slot: u32,
+        client: &Client,
+        subscriptions: &Subscriptions,
+        writer: &mut LogEntryWriter,
+    ) {
         if self.known.get(&slot).is_some_and(|known| !Arc::ptr_eq(&known.id, &client.id)) {
             self.forget(slot);
         }
         let before = writer.len();
         let known = self.known.entry(slot).or_insert_with(|| {
-            writer.begin(slot, &client.id);
+            writer.begin_session(slot, &client.id);
             self.whole.push_back((self.next, slot));
-            Known {
+            LoggedSession {
                 id: Arc::clone(&client.id),
                 whole_in: self.next,
                 bytes: 0,
@@ -269,7 +284,7 @@ impl SessionLog {
         let header = header_hash(client);
         if known.header != header {
             known.header = header;
-            writer.header(slot, client);
+            writer.write_header(slot, client);
         }
         if *known.subscriptions != *client.subscriptions() {
             write_subscriptions(slot, &known.subscriptions, client.subscriptions(), subscriptions, writer);
@@ -279,12 +294,12 @@ impl SessionLog {
             known.bytes = writer.len() - before;
             self.live += known.bytes;
         }
-        let mut messages = Messages { slot, known: &mut known.messages, grown: 0, writer };
+        let mut messages = MessageDiffWriter { slot, known: &mut known.messages, grown: 0, writer };
         messages.write(client);
         self.live = self.live.saturating_add_signed(messages.grown);
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the memory that is left over from a peak.
     pub(crate) fn shrink(&mut self) {
         self.known.shrink();
         self.whole.shrink();
@@ -292,7 +307,7 @@ impl SessionLog {
     }
 }
 
-/// Hashes everything that a header has.
+/// Hashes the fields of a session's header, to detect changes.
 fn header_hash(client: &Client) -> u64 {
     let mut hasher = FixedState::with_seed(1).build_hasher();
     let info = &client.info;
@@ -309,16 +324,18 @@ fn header_hash(client: &Client) -> u64 {
 /// Packet identifiers of QoS 2 messages from the client that wait for PUBREL.
 fn awaiting_rel(client: &Client) -> SmallVec<[u16; 8]> {
     match &client.state {
-        State::Connected { session, .. } if session.awaiting_rel() > 0 => session.awaiting_rel_ids().into(),
+        State::Connected { session, .. } if session.awaiting_rel_count() > 0 => {
+            session.awaiting_rel_ids().into()
+        }
         State::Disconnected(kept) => kept.inflight.awaiting_rel().into(),
         _ => SmallVec::new(),
     }
 }
 
 /// Messages that the client has not acknowledged.
-fn unacknowledged(client: &Client) -> SmallVec<[&Entry; 32]> {
+fn inflight_entries(client: &Client) -> SmallVec<[&InflightEntry; 32]> {
     match &client.state {
-        State::Connected { session, .. } => session.entries().collect(),
+        State::Connected { session, .. } => session.inflight_entries().collect(),
         State::Disconnected(kept) => kept.inflight.entries().collect(),
         _ => SmallVec::new(),
     }
@@ -329,9 +346,9 @@ fn write_subscriptions(
     known: &[Subscription],
     now: &[Subscription],
     all: &Subscriptions,
-    writer: &mut Writer,
+    writer: &mut LogEntryWriter,
 ) {
-    // Both lists have the same order, but for those that have come or gone.
+    // Both lists have the same order, except for subscriptions that were added or removed.
     let differ = |one: &[Subscription], other: &[Subscription]| -> HashMap<u64, Subscription, FixedState> {
         let of_one = one.iter().enumerate().filter(|(at, s)| other.get(*at) != Some(s));
         of_one.map(|(_, s)| (crate::routes::Member::key(s), *s)).collect()
@@ -341,61 +358,61 @@ fn write_subscriptions(
         writer.unsubscribe(slot, *key);
     }
     for (key, subscription) in new.iter().filter(|(key, s)| gone.get(*key) != Some(s)) {
-        writer.subscribe(slot, *key, subscription.options(), &all.text(*subscription));
+        writer.subscribe(slot, *key, subscription.options(), &all.filter_text(*subscription));
     }
 }
 
-/// Brings what the session log knows of a session's messages up to date: first the unacknowledged ones, then those that wait.
-struct Messages<'a> {
+/// Writes the changes of a session's messages to the session log: first the inflight messages, then the queued messages.
+struct MessageDiffWriter<'a> {
     slot: u32,
-    known: &'a mut VecDeque<KnownMessage>,
-    /// Bytes by which they have grown.
+    known: &'a mut VecDeque<LoggedMessage>,
+    /// The number of bytes by which the session's logged messages have grown.
     grown: isize,
-    writer: &'a mut Writer,
+    writer: &'a mut LogEntryWriter,
 }
 
-impl Messages<'_> {
+impl MessageDiffWriter<'_> {
     fn write(&mut self, client: &Client) {
-        let (sent, queue) = (unacknowledged(client), &client.mailbox);
+        let (sent, queue) = (inflight_entries(client), &client.mailbox);
         for (at, entry) in sent.iter().enumerate() {
-            self.write_one(at, Present::Sent(entry));
+            self.write_one(at, CurrentMessage::Sent(entry));
         }
-        // Mostly messages have only been added to the queue. Then the session log knows its beginning.
+        // Usually messages were only appended to the queue. Then the session log already has the front of the queue.
         let rest = self.known.len() - sent.len();
         let is_same = |n: usize| {
-            let queued = queue.iter().nth(n).map(Present::Waiting);
-            queued.is_some_and(|queued| queued.is(&self.known[sent.len() + n]))
+            let queued = queue.iter().nth(n).map(CurrentMessage::Waiting);
+            queued.is_some_and(|queued| queued.matches_logged(&self.known[sent.len() + n]))
         };
         let count = if rest > 0 && is_same(0) && is_same(rest - 1) { rest } else { 0 };
         for (n, queued) in queue.iter().enumerate().skip(count) {
-            self.write_one(sent.len() + n, Present::Waiting(queued));
+            self.write_one(sent.len() + n, CurrentMessage::Waiting(queued));
         }
         let end = sent.len() + queue.len();
         self.remove(end, self.known.len() - end);
     }
 
-    /// Writes the message at a position. The session log knows those before it.
-    fn write_one(&mut self, at: usize, present: Present<'_>) {
-        let gone = self.known.iter().skip(at).take_while(|known| !present.is(known)).count();
+    /// Writes the message at position `at`. The session log is already up to date for the earlier positions.
+    fn write_one(&mut self, at: usize, present: CurrentMessage<'_>) {
+        let gone = self.known.iter().skip(at).take_while(|known| !present.matches_logged(known)).count();
         self.remove(at, gone);
-        let now = KnownMessage {
+        let now = LoggedMessage {
             message: present.message().cloned(),
-            delivery: present.delivery(),
+            delivery: present.delivery_key(),
             packet_id: present.packet_id(),
         };
         match self.known.get_mut(at) {
             Some(known) => {
                 let is_released = known.message.is_some() && now.message.is_none();
-                if let Present::Sent(entry) = present
+                if let CurrentMessage::Sent(entry) = present
                     && (known.packet_id != now.packet_id || is_released)
                 {
-                    self.writer.sent(self.slot, at, entry);
+                    self.writer.mark_sent(self.slot, at, entry);
                     self.grown += now.bytes() as isize - known.bytes() as isize;
                     *known = now;
                 }
             }
             None => {
-                self.writer.add(self.slot, present);
+                self.writer.append_message(self.slot, present);
                 self.grown += now.bytes() as isize;
                 self.known.push_back(now);
             }
@@ -406,7 +423,7 @@ impl Messages<'_> {
         if count > 0 {
             let gone = self.known.drain(at..at + count);
             self.grown -= gone.map(|message| message.bytes()).sum::<usize>() as isize;
-            self.writer.remove(self.slot, at, count);
+            self.writer.remove_messages(self.slot, at, count);
         }
     }
 }

@@ -9,13 +9,13 @@ use config::{Access, AclCacheRules, Broker, Retainer, SessionOwner, SharedStrate
 pub struct Settings {
     /// Strategy of shared groups (`broker.shared_subscription_strategy`).
     pub shared_strategy: SharedStrategy,
-    /// Strategies of single groups (`broker.NAME.shared_subscription_strategy`).
+    /// Strategies of individual shared groups (`broker.NAME.shared_subscription_strategy`).
     pub group_strategies: Vec<(String, SharedStrategy)>,
     /// True if a QoS 1 or 2 message prefers the connected members of a group (`broker.shared_dispatch_ack_enabled`).
     pub shared_ack: bool,
     /// True if client ids are unique in the cluster and sessions follow their clients (`broker.enable_session_registry`).
     pub registry: bool,
-    /// The clients that may take a session (`mqtt.session_owner`).
+    /// Says which clients may take over a session (`mqtt.session_owner`).
     pub session_owner: SessionOwner,
     /// True if `$delayed/SECONDS/TOPIC` delays a message (the module `emqx_mod_delayed`).
     pub delayed: bool,
@@ -49,7 +49,7 @@ impl Settings {
         }
     }
 
-    /// The zone of that name, or the default one if this node has none.
+    /// The zone with this name, or the default zone if this node has no such zone.
     pub fn zone(&self, name: &str) -> Arc<Zone> {
         self.zones.get(name).or_else(|| self.zones.get("")).cloned().unwrap_or_default()
     }

@@ -1,5 +1,6 @@
-//! The machine of one data thread: the clients whose home it is, and every decision about who gets a message. Inputs are
-//! methods; their results leave through [`Effects`] in order. No input fails: bad input ends a connection or is counted.
+//! The state machine of one data thread: the clients whose home shard it is, and every decision about who gets a message.
+//! Inputs are methods; their results leave through [`Effects`] in order. No input fails: bad input ends a connection or is
+//! counted.
 //!
 //! The state is in parts that do not know the shard. The files below `shard/` are the inputs, by theme; each uses few parts.
 //!
@@ -7,7 +8,7 @@
 //! |---|---|---|
 //! | [`Directory`] | clients by slot, client id and connection, and their timers | all |
 //! | [`Subscriptions`] | the index of filters, shared groups, exclusive subscriptions | `subscribe`, `exclusive` |
-//! | [`SharedTargets`] | targets that several publishers share | `dispatch`, `forward`, `burst` |
+//! | [`ShardTargetCache`] | targets that several publishers share | `dispatch`, `forward`, `burst` |
 //! | [`GroupBacklog`] | messages of shared groups that wait for a member | `regroup` |
 //! | [`Permissions`] | access rules | `access` |
 //! | [`PendingAnswers`] | open requests to the driver, and SUBACKs that wait | `subscribe`, `handoff` |
@@ -17,7 +18,7 @@
 //! | [`SessionLog`] | what the session log on disk says about sessions | `storing` |
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `give`, `merge`, `deliver` |
-//! | [`Pushes`] | sessions that this node offers to others | `push` |
+//! | [`SessionPush`] | sessions that this node offers to others | `push` |
 //! | [`OwnerChecks`] | connections that wait to learn who owns their client id | `ownership` |
 //! | [`HeldWills`] | wills of evicted clients that may come back, if the Raft log does not keep them | `wills` |
 
@@ -70,26 +71,26 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use mqtt::packet::{Ack, AckKind, Packet};
-use mqtt::session::{Close, EncodeCache, Request};
+use mqtt::session::{CloseCause, EncodeCache, Request};
 use mqtt::{Message, Now, QoS, Reason};
 
 use crate::access::Access;
 use crate::client::{ConnId, State, earlier};
 use crate::directory::Directory;
 use crate::drops::{DropReason, Drops};
-use crate::effects::{Effects, Extent, Ticket, Wait};
-use crate::event::{Cause, EventKind};
+use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
+use crate::event::{ConnectionEndCause, EventKind};
 use crate::group_backlog::GroupBacklog;
 use crate::groups::Rng;
 use crate::held_wills::HeldWills;
-use crate::lookup::SharedTargets;
+use crate::lookup::ShardTargetCache;
 use crate::owner_checks::OwnerChecks;
-use crate::pending::{Pending, PendingAnswers};
+use crate::pending::{PendingAction, PendingAnswers};
 use crate::permissions::Permissions;
 use crate::publication_marks::{MigrationDedup, PublicationMarks};
-use crate::pushes::Pushes;
-use crate::registry::Registry;
-use crate::replicated::outbox::Outbox;
+use crate::pushes::SessionPush;
+use crate::registry::ClaimRegistry;
+use crate::replicated::outbox::RaftOutbox;
 use crate::routes::Destination;
 use crate::session_log::SessionLog;
 use crate::settings::Settings;
@@ -99,19 +100,19 @@ use crate::subscription::Target;
 use crate::subscriptions::Subscriptions;
 use crate::tickets::Tickets;
 
-pub use evict::{Eviction, Occupancy};
+pub use evict::{EvictionOptions, Occupancy};
 pub use subscribe::check_filter;
 
-/// Clients whose search for retained messages goes on in one turn.
+/// Maximum number of clients whose search for retained messages continues in one turn of the event loop.
 const SEARCHES_A_TURN: usize = 8;
 
 /// The configuration of a shard.
 pub struct ShardConfig {
     /// The shard's own destination.
     pub destination: Destination,
-    /// Identifies the node on every node, for the order of group members; not 0.
+    /// A non-zero key that identifies this node in the whole cluster. It decides the order of the members of shared groups.
     pub node_key: u64,
-    /// Different for each shard and each start.
+    /// The random seed, which must differ for each shard and each start.
     pub seed: u64,
     pub settings: Settings,
     pub access: Box<dyn Access>,
@@ -124,40 +125,40 @@ pub struct Shard {
     rng: Rng,
     clients: Directory,
     subscriptions: Subscriptions,
-    targets: SharedTargets,
+    targets: ShardTargetCache,
     group_backlog: GroupBacklog,
-    /// Bytes that wait for each silent peer and that [`crate::holders`] does not know yet.
+    /// Bytes buffered for each unreachable peer that have not been reported to [`crate::holders`] yet.
     unreported_bytes: BTreeMap<Destination, usize>,
-    /// The node stops, so messages of groups prefer members on other nodes.
+    /// True while the node is stopping, so that shared groups prefer members on other nodes.
     is_stopping: bool,
-    /// By slot, see [`Shard::spares_consumer`].
-    spared: BTreeMap<u32, publish::Spared>,
-    /// By slot.
-    features: BTreeMap<u32, features::Feature>,
-    /// The values of [`crate::access::Grant::acts_as`] so far. Gateways choose them, and clients do not.
+    /// Consumers that may still publish during a shortage, by slot: see [`Shard::allow_publish_in_shortage`].
+    spared: BTreeMap<u32, publish::ShortageAllowance>,
+    /// The features that subscribe without a session, by slot.
+    features: BTreeMap<u32, features::FeatureSubscriber>,
+    /// All values of [`crate::access::Grant::acts_as`] seen so far. Gateways choose them, and clients do not.
     acting_ids: BTreeSet<Arc<str>>,
-    /// The slots of the gateways' clients that have got a cache of routes last, the oldest first.
+    /// The slots of the gateway clients that most recently got a route cache, the oldest first.
     gateway_publishers: VecDeque<u32>,
-    registry: Registry,
+    registry: ClaimRegistry,
     publications: PublicationMarks,
     dedup: MigrationDedup,
-    pushes: Pushes,
+    pushes: SessionPush,
     held_wills: HeldWills,
     owner_checks: OwnerChecks,
     /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
     eviction_order: Vec<(u64, u32)>,
     pending: PendingAnswers,
     tickets: Tickets,
-    /// Clients whose search for retained messages goes on in the next turn.
+    /// Slots of the clients whose search for retained messages continues in the next turn.
     searching: Vec<u32>,
     session_log: SessionLog,
-    outbox: Outbox,
+    outbox: RaftOutbox,
     stats: Stats,
     drops: Drops,
     window_stalls: u64,
     buffers: Buffers,
-    source: events::Source,
-    recording: crate::replicated::records::Recording,
+    source: events::PublishSource,
+    recording: crate::replicated::records::RecordingOutcome,
 }
 
 /// Buffers that are reused, so that a message costs no allocation.
@@ -171,9 +172,9 @@ struct Buffers {
     retained: Vec<Message>,
 }
 
-/// Bytes from a client: a packet, and the bytes behind it that have come already.
+/// Bytes from a client: one packet, and the following bytes that have already arrived.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Input<'a> {
+pub struct PacketInput<'a> {
     pub bytes: &'a [u8],
     /// The length of the packet.
     pub packet: usize,
@@ -188,7 +189,7 @@ impl Shard {
             permissions: Permissions::new(access, settings.acl_cache),
             clients: Directory::new(rng.next()),
             subscriptions: Subscriptions::new(destination, node_key, rng.next(), seed, (&settings).into()),
-            targets: SharedTargets::new(),
+            targets: ShardTargetCache::new(),
             group_backlog: GroupBacklog::default(),
             unreported_bytes: BTreeMap::new(),
             is_stopping: false,
@@ -196,10 +197,10 @@ impl Shard {
             features: BTreeMap::new(),
             acting_ids: BTreeSet::new(),
             gateway_publishers: VecDeque::new(),
-            registry: Registry::new(rng.next()),
+            registry: ClaimRegistry::new(rng.next()),
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),
-            pushes: Pushes::default(),
+            pushes: SessionPush::default(),
             held_wills: HeldWills::default(),
             owner_checks: Default::default(),
             eviction_order: Vec::new(),
@@ -207,19 +208,20 @@ impl Shard {
             tickets: Tickets::default(),
             searching: Vec::new(),
             session_log: SessionLog::default(),
-            outbox: Outbox::default(),
+            outbox: RaftOutbox::default(),
             stats: Stats::default(),
             drops: Drops::default(),
             window_stalls: 0,
             buffers: Buffers::default(),
-            source: events::Source::default(),
+            source: events::PublishSource::default(),
             recording: Default::default(),
             settings,
             rng,
         }
     }
 
-    /// Gives up the capacity that lists and tables have kept from a peak. The indexes of filters and client ids shrink by themselves.
+    /// Frees the memory that lists and tables have kept from a peak. The indexes of filters and client ids shrink by
+    /// themselves.
     pub fn shrink(&mut self) {
         self.clients.shrink();
         self.subscriptions.shrink();
@@ -240,22 +242,23 @@ impl Shard {
 
     /// Takes a packet of a connection that [`Shard::connect`] has accepted. Not to be called between [`Effects::pause`] and
     /// [`Effects::resume`], nor after the shard has closed the connection.
-    pub fn packet(&mut self, conn: ConnId, packet: Packet<'_>, now: Now, fx: &mut impl Effects) {
-        self.packets(conn, packet, Input::default(), now, fx);
+    pub fn handle_packet(&mut self, conn: ConnId, packet: Packet<'_>, now: Now, fx: &mut impl Effects) {
+        self.handle_packets(conn, packet, PacketInput::default(), now, fx);
     }
 
-    /// Takes a packet together with similar ones behind it: PUBLISH packets that differ only in their payloads, and
-    /// acknowledgements of the same kind. Returns the length of those behind it.
-    pub fn packets(
+    /// Handles a packet together with similar packets that follow it in `input`: PUBLISH packets that differ only in their
+    /// payloads, or acknowledgements of the same kind. Returns the number of bytes that it has consumed after the first
+    /// packet.
+    pub fn handle_packets(
         &mut self,
         conn: ConnId,
         packet: Packet<'_>,
-        mut input: Input<'_>,
+        mut input: PacketInput<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        let Some(slot) = self.clients.at(conn) else { return 0 };
-        if self.wants(EventKind::Acknowledged) {
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return 0 };
+        if self.wants_event(EventKind::Acknowledged) {
             let unwatched = self.report_ack(slot, &packet, &input.bytes[input.packet..], fx);
             input.bytes = &input.bytes[..input.packet + unwatched];
         }
@@ -269,18 +272,19 @@ impl Shard {
             Packet::Publish(publish) => {
                 self.stats.packets_publish_received += 1;
                 if let Some(published) = session.receive_publish(&publish, now, out) {
-                    // The session gives up a QoS 2 message whose PUBREL does not come. The first one has the earliest deadline.
-                    let is_first = published.qos == QoS::ExactlyOnce && session.awaiting_rel() == 1;
+                    // The session drops a QoS 2 message whose PUBREL does not come. Only the first such message needs a
+                    // timer, as it is due first.
+                    let is_first = published.qos == QoS::ExactlyOnce && session.awaiting_rel_count() == 1;
                     if client.is_stored && published.qos == QoS::ExactlyOnce {
-                        self.clients.note_stored_change(slot, true);
+                        self.clients.mark_stored_session_changed(slot, true);
                     }
                     (self.source.is_dup, self.source.qos) = (published.dup, publish.qos);
-                    used = self.publish_from(slot, conn, &published, input, now, fx);
+                    used = self.publish_from_client(slot, conn, &published, input, now, fx);
                     if is_first {
-                        self.clients.arm(slot);
+                        self.clients.arm_timer(slot);
                     }
                 } else {
-                    self.not_received(slot, conn, publish, fx);
+                    self.record_rejected_publish(slot, conn, publish, fx);
                 }
             }
             Packet::Ack(ack) if client.is_replicated => {
@@ -292,29 +296,32 @@ impl Shard {
                     let request = session.receive_ack(&ack, now, out);
                     let is_missed = matches!(request, Some(Request::Missed));
                     if count_ack(&mut self.stats, ack.kind, ack.reason, is_missed) {
-                        client.info.counts.released();
+                        client.info.counts.count_pubrel_or_pubcomp();
                     }
                     acked += u64::from(matches!(request, Some(Request::Acked)));
                     // A client that gets many messages at once also acknowledges them at once.
-                    let next = Ack::plain(&rest[used..]).filter(|next| next.kind == ack.kind);
-                    let Some(next) = next.filter(|_| out.closing().is_none()) else { break };
+                    let next = Ack::decode_plain(&rest[used..]).filter(|next| next.kind == ack.kind);
+                    let Some(next) = next.filter(|_| out.close_cause().is_none()) else { break };
                     ack = next;
                     used += Ack::PLAIN_BYTES;
                     self.stats.packets_received += 1;
                     client.info.counts.packets_in += 1;
                 }
-                if out.closing().is_some() {
+                if out.close_cause().is_some() {
                     count_unexpected_ack(&mut self.stats, ack.kind);
                 }
                 self.stats.messages_acked += acked;
                 let has_waiting = acked > 0 && !client.mailbox.is_unused();
                 if client.is_stored {
-                    // A QoS 2 message that the client has received must not come again, nor may a new one pass for a repeated one.
-                    self.clients
-                        .note_stored_change(slot, matches!(ack.kind, AckKind::Pubrec | AckKind::Pubrel));
+                    // PUBREC and PUBREL must reach the disk first: a received QoS 2 message must not be resent, nor a new
+                    // one be taken for a duplicate.
+                    self.clients.mark_stored_session_changed(
+                        slot,
+                        matches!(ack.kind, AckKind::Pubrec | AckKind::Pubrel),
+                    );
                 }
                 if has_waiting {
-                    self.pump(slot, fx);
+                    self.send_queued(slot, fx);
                 }
             }
             Packet::Pingreq if client.is_replicated && client.info.listener.gateway.is_some() => {
@@ -326,9 +333,11 @@ impl Shard {
                 self.count_received(slot, &packet);
                 match request {
                     Some(Request::Subscribe(subscribe)) => {
-                        self.subscribe_from(slot, conn, &subscribe, now, fx);
+                        self.handle_subscribe(slot, conn, &subscribe, now, fx);
                     }
-                    Some(Request::Unsubscribe(packet)) => self.unsubscribe_from(slot, conn, &packet, now, fx),
+                    Some(Request::Unsubscribe(packet)) => {
+                        self.handle_unsubscribe(slot, conn, &packet, now, fx)
+                    }
                     Some(Request::Disconnect { will, session_expiry }) => {
                         self.prepare_disconnect(slot, will, session_expiry, fx);
                         self.end_by_client(slot, conn, packet, now, fx);
@@ -345,75 +354,75 @@ impl Shard {
     #[inline(always)]
     fn end_if_closing(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         // An immediate answer may have ended the connection, and its session too.
-        if self.clients.at(conn) != Some(slot) {
+        if self.clients.slot_of_conn(conn) != Some(slot) {
             return;
         }
-        if let Some(close) = fx.out(conn).closing() {
+        if let Some(close) = fx.out(conn).close_cause() {
             let cause = match close {
-                Close::ByClient => Cause::Normal,
-                Close::ByServer(reason) => Cause::Refused(reason),
+                CloseCause::ByClient => ConnectionEndCause::Normal,
+                CloseCause::ByServer(reason) => ConnectionEndCause::Refused(reason),
             };
             self.end_connection(slot, cause, now, fx);
         }
     }
 
-    /// Ends a connection whose bytes are not a packet.
-    pub fn malformed(&mut self, conn: ConnId, reason: Reason, now: Now, fx: &mut impl Effects) {
-        let Some(slot) = self.clients.at(conn) else { return };
+    /// Ends a connection that has sent a malformed packet.
+    pub fn close_malformed(&mut self, conn: ConnId, reason: Reason, now: Now, fx: &mut impl Effects) {
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return };
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
-        self.dropped_many(
+        self.record_drops(
             Some(slot),
             (reason == Reason::PacketTooLarge).into(),
             DropReason::PacketTooLarge,
             fx,
         );
-        self.end_connection(slot, Cause::Refused(reason), now, fx);
+        self.end_connection(slot, ConnectionEndCause::Refused(reason), now, fx);
     }
 
-    /// A part of a packet has come: a slow client is not silent.
-    pub fn hear(&mut self, conn: ConnId, now: Now) {
-        if let Some(slot) = self.clients.at(conn)
+    /// Restarts the keep-alive timer when part of a packet has arrived, so that a slow client does not time out.
+    pub fn on_partial_packet(&mut self, conn: ConnId, now: Now) {
+        if let Some(slot) = self.clients.slot_of_conn(conn)
             && let State::Connected { session, .. } = &mut self.clients[slot].state
         {
             session.restart_keep_alive(now);
         }
     }
 
-    /// The output of a connection has capacity again for messages that wait.
-    pub fn writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
-        if let Some(slot) = self.clients.at(conn) {
-            self.pump(slot, fx);
+    /// Sends queued messages when the output buffer of a connection has capacity again.
+    pub fn on_writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
+        if let Some(slot) = self.clients.slot_of_conn(conn) {
+            self.send_queued(slot, fx);
         }
     }
 
     /// The stream of a connection has ended.
-    pub fn closed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
-        match self.clients.at(conn) {
+    pub fn on_connection_closed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        match self.clients.slot_of_conn(conn) {
             Some(slot) => self.lose_connection(slot, conn, now, fx),
-            None => self.owner_checks.forget(conn),
+            None => self.owner_checks.remove_conn(conn),
         }
     }
 
-    /// The routes that [`Effects::routes`] has asked about are known.
-    pub fn routes_in(&mut self, ticket: Ticket, now: Now, fx: &mut impl Effects) {
+    /// Continues the action that has waited for [`Effects::await_route_sync`] with this ticket.
+    pub fn on_routes_synced(&mut self, ticket: Ticket, now: Now, fx: &mut impl Effects) {
         match self.pending.take(ticket) {
-            Some(Pending::Subscribe { slot, serial, packet_id, codes }) => {
+            Some(PendingAction::Subscribe { slot, serial, packet_id, codes }) => {
                 self.pending.remove_suback(serial);
-                if let Some(conn) = self.clients.still_connected(slot, serial) {
+                if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
                     self.resume_reading(slot, conn, fx);
                     self.answer_subscribe(slot, conn, packet_id, &codes, fx);
                     self.end_if_closing(slot, conn, now, fx);
                 }
             }
-            Some(Pending::Settle { slot, request }) => self.settle_when_stored(slot, request, fx),
-            Some(Pending::SettleStored { slot, request }) => self.announce_settled(slot, request, fx),
-            Some(Pending::Decline { client, request }) => request.refuse(&client, fx),
-            Some(Pending::Adopt { slot, serial }) => self.adoption_routed(slot, serial, now),
-            Some(Pending::LiveCopies) => self.live_copies_arrived(now),
-            Some(Pending::Release(switched)) => self.release_switched(switched),
-            Some(Pending::Exclusive(_) | Pending::KeepExclusive { .. }) | None => {}
+            Some(PendingAction::Settle { slot, request }) => self.settle_when_stored(slot, request, fx),
+            Some(PendingAction::SettleStored { slot, request }) => self.announce_settled(slot, request, fx),
+            Some(PendingAction::Decline { client, request }) => request.refuse(&client, fx),
+            Some(PendingAction::Adopt { slot, serial }) => self.on_adoption_routes_synced(slot, serial, now),
+            Some(PendingAction::LiveCopies) => self.live_copies_arrived(now),
+            Some(PendingAction::Release(switched)) => self.release_switched_sessions(switched),
+            Some(PendingAction::Exclusive(_) | PendingAction::KeepExclusive { .. }) | None => {}
         }
     }
 
@@ -428,11 +437,11 @@ impl Shard {
         }
     }
 
-    /// Does everything that is due.
+    /// Runs all timers and periodic work that are due.
     pub fn expire(&mut self, now: Now, fx: &mut impl Effects) {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
-        self.switch_back_some(now, fx);
+        self.advance_switch_back(now, fx);
         self.expire_owner_checks(now, fx);
         self.publish_held_wills(now, now, fx);
         if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
@@ -441,12 +450,12 @@ impl Shard {
         let some = self.searching.len().min(SEARCHES_A_TURN);
         for slot in self.searching.drain(..some).collect::<Vec<_>>() {
             if self.clients.contains(slot) {
-                self.replay(slot, fx);
+                self.start_retained_replay(slot, fx);
             }
         }
-        while let Some(slot) = self.clients.due(now) {
+        while let Some(slot) = self.clients.pop_due_client(now) {
             self.expire_client(slot, now, fx);
-            self.clients.arm(slot);
+            self.clients.arm_timer(slot);
         }
     }
 
@@ -461,12 +470,12 @@ impl Shard {
         }
     }
 
-    /// Counters.
+    /// The counters of this shard.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }
 
-    /// Counts the times that a client has freed capacity in its window, and not for all messages that wait.
+    /// The number of times that a client freed space in its inflight window, but not enough for all queued messages.
     pub fn window_stalls(&self) -> u64 {
         self.window_stalls
     }
@@ -485,15 +494,21 @@ impl Shard {
         }
     }
 
-    /// Does `pending` once the destinations in `extent` know all routes of this shard.
-    fn when_routes_in(&mut self, extent: Extent, pending: Pending, now: Now, fx: &mut impl Effects) {
-        if matches!(pending, Pending::Subscribe { .. }) {
+    /// Runs the action `pending` once the destinations in `extent` know all routes of this shard.
+    fn after_routes_synced(
+        &mut self,
+        extent: RouteSyncScope,
+        pending: PendingAction,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if matches!(pending, PendingAction::Subscribe { .. }) {
             self.subscriptions.has_unawaited_routes = false;
         }
-        let ticket = self.pending.ticket();
+        let ticket = self.pending.next_ticket();
         self.pending.insert(ticket, pending);
-        if fx.routes(extent, ticket) == Wait::Over {
-            self.routes_in(ticket, now, fx);
+        if fx.await_route_sync(extent, ticket) == Completion::Over {
+            self.on_routes_synced(ticket, now, fx);
         }
     }
 
@@ -504,7 +519,7 @@ impl Shard {
         }
     }
 
-    /// Counts an AUTH of a client and the one that has answered it.
+    /// Counts an AUTH packet from a client, and the AUTH packet that has answered it.
     pub fn count_auth(&mut self) {
         let stats = &mut self.stats;
         stats.packets_received += 1;
@@ -522,7 +537,7 @@ impl Shard {
             Packet::Pingreq => {
                 stats.packets_pingresp_sent += 1;
                 stats.packets_sent += 1;
-                self.clients[slot].count_answer();
+                self.clients[slot].count_control_packet();
                 &mut stats.packets_pingreq_received
             }
             Packet::Disconnect(_) => &mut stats.packets_disconnect_received,
@@ -532,8 +547,8 @@ impl Shard {
     }
 }
 
-/// Counts an acknowledgement and the packet with which the session has answered it. Returns whether there was one. `is_missed`: no
-/// message waits for it.
+/// Counts an acknowledgement, and the packet with which the session has answered it. Returns true if there was such an
+/// answer. `is_missed` means that no message was waiting for the acknowledgement.
 fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) -> bool {
     let (received, answered, missed) = match kind {
         AckKind::Puback => (&mut stats.packets_puback_received, None, &mut stats.packets_puback_missed),
@@ -545,7 +560,7 @@ fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) 
         ),
         AckKind::Pubrec => (
             &mut stats.packets_pubrec_received,
-            // A refusal ends the exchange.
+            // A PUBREC with an error code ends the exchange, so no PUBREL follows.
             (!reason.is_error()).then_some(&mut stats.packets_pubrel_sent),
             &mut stats.packets_pubrec_missed,
         ),
@@ -558,7 +573,7 @@ fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) 
     true
 }
 
-/// Counts an acknowledgement that does not fit its message.
+/// Counts an acknowledgement whose kind does not fit the state of its message.
 #[cold]
 fn count_unexpected_ack(stats: &mut Stats, kind: AckKind) {
     match kind {

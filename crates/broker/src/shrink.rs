@@ -1,4 +1,4 @@
-//! The rule by which collections give up the capacity of a peak (ADR 0054).
+//! The rule by which collections free unused capacity after a load peak (ADR 0054).
 #![allow(
     clippy::disallowed_types,
     reason = "the driver has hash tables of std, and nothing iterates them here"
@@ -10,12 +10,13 @@ use std::hash::{BuildHasher, Hash};
 use hashbrown::HashTable;
 use slab::Slab;
 
-/// A capacity of so many items is always kept.
+/// A collection with at most this capacity is never shrunk.
 const ITEMS_KEPT: usize = 16;
 
 /// A collection that can give up unused capacity.
 pub trait Shrink {
-    /// Frees most of the unused capacity if less than an eighth is used. So it moves far fewer items than the last growth did.
+    /// Frees most of the unused capacity if less than an eighth is used. Shrinking then moves far fewer items than the last
+    /// growth did.
     fn shrink(&mut self);
 }
 
@@ -45,7 +46,7 @@ shrink_by_capacity! {
     [K: Eq + Hash, V, S: BuildHasher] hashbrown::HashMap<K, V, S>;
 }
 
-/// A slab frees only the entries behind its last item.
+/// A slab can free only the entries after its last item.
 impl<T> Shrink for Slab<T> {
     fn shrink(&mut self) {
         if is_sparse(self.len(), self.capacity()) {

@@ -1,26 +1,27 @@
-//! A slab in small pages. It grows without a copy, and frees a page when its items have left, whichever other keys are still in use.
+//! A slab in small pages. It grows without copying, and frees each page that becomes empty, even if higher keys are in use.
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 
-/// Items by small numbers. A new item gets the lowest free key, so the last pages empty as items come and go.
+/// Items indexed by small integer keys. A new item gets the lowest free key, so the last pages empty as items come and go.
 ///
 /// A page has `N` slots, and should have at most 8 KiB: the allocator returns larger blocks only in groups of 512 KiB.
 pub struct Slots<T, const N: usize = 256> {
     pages: Vec<Option<Box<[Option<T>; N]>>>,
-    /// By page.
-    fills: Vec<Fill>,
+    /// The occupancy of each page.
+    fills: Vec<PageOccupancy>,
     /// The pages that have a free slot.
     open: BTreeSet<u32>,
-    /// The page that has become empty last. It stays, so that an item that comes and goes allocates nothing.
+    /// The page that became empty last. It stays allocated, so that repeated insertion and removal of one item allocates
+    /// nothing.
     spare: usize,
     len: usize,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Fill {
+struct PageOccupancy {
     items: u16,
-    /// No earlier slot of the page is free.
+    /// All slots of the page before this index are in use.
     free_from: u16,
 }
 
@@ -63,8 +64,8 @@ impl<T, const N: usize> Slots<T, N> {
         self.len == 0
     }
 
-    /// No item has this key or a higher one.
-    pub fn end(&self) -> usize {
+    /// An exclusive upper bound for the keys of all items.
+    pub fn key_bound(&self) -> usize {
         self.pages.len() * N
     }
 
@@ -78,7 +79,7 @@ impl<T, const N: usize> Slots<T, N> {
 
     /// The key that the next [`Slots::insert`] returns.
     pub fn vacant_key(&self) -> usize {
-        let Some(number) = self.open.first().map(|number| *number as usize) else { return self.end() };
+        let Some(number) = self.open.first().map(|number| *number as usize) else { return self.key_bound() };
         let from = usize::from(self.fills[number].free_from);
         let rest = self.pages[number].as_ref().map_or(&[][..], |page| &page[from..]);
         number * N + from + rest.iter().take_while(|slot| slot.is_some()).count()
@@ -92,13 +93,13 @@ impl<T, const N: usize> Slots<T, N> {
         key
     }
 
-    /// Sets the item of a key that another table has assigned. Returns the former item.
+    /// Stores an item under a key that another table has assigned. Returns the former item.
     pub fn replace(&mut self, key: usize, item: T) -> Option<T> {
         let number = key / N;
         while self.pages.len() <= number {
             self.open.insert(self.pages.len() as u32);
             self.pages.push(None);
-            self.fills.push(Fill::default());
+            self.fills.push(PageOccupancy::default());
         }
         let former = self.pages[number].get_or_insert_with(Self::empty_page)[key % N].replace(item);
         if former.is_none() {
@@ -119,7 +120,7 @@ impl<T, const N: usize> Slots<T, N> {
         if usize::from(fill.items) == N {
             self.open.insert(number as u32);
         }
-        *fill = Fill { items: fill.items - 1, free_from: fill.free_from.min((key % N) as u16) };
+        *fill = PageOccupancy { items: fill.items - 1, free_from: fill.free_from.min((key % N) as u16) };
         self.len -= 1;
         if fill.items == 0 && number != self.spare {
             let former = std::mem::replace(&mut self.spare, number);
@@ -192,6 +193,6 @@ mod tests {
         (0..=10_000).for_each(|key| assert_eq!(slots.insert(key), key));
         (0..10_000).for_each(|key| assert_eq!(slots.remove(key), key));
         assert_eq!(slots.pages.iter().flatten().count(), 2, "its page and the spare one");
-        assert_eq!((slots.remove(10_000), slots.end()), (10_000, 0));
+        assert_eq!((slots.remove(10_000), slots.key_bound()), (10_000, 0));
     }
 }

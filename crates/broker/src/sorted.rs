@@ -6,34 +6,34 @@ use std::sync::Arc;
 
 use crate::shrink::Shrink;
 
-/// Items of a full run. Inserting into a run of this size takes about as long as finding the run.
+/// Maximum number of items in a run. Inserting into a run of this size takes about as long as finding the run.
 const RUN_MAX: usize = 128;
 
 /// An item with a key that never changes.
 pub trait Keyed {
-    /// The bytes by which it is sorted.
+    /// The bytes by which the item is sorted.
     fn key(&self) -> &[u8];
 
-    /// The code that was set last, if items of this type have a place for one. A search then reads few of their keys.
-    fn code(&self) -> Option<Code> {
+    /// The stored offset-value code of the key, if this item type can store one. With codes, a search reads only a few keys.
+    fn code(&self) -> Option<OffsetValueCode> {
         None
     }
 
-    /// Stores the code of the key.
-    fn set_code(&mut self, _: Code) {}
+    /// Stores the offset-value code of the key.
+    fn set_code(&mut self, _: OffsetValueCode) {}
 }
 
-/// An offset-value code: where a key differs from the first key of its run, and its next six bytes. Different codes are in the order
-/// of their keys. They save a cache miss for each comparison.
+/// An offset-value code: the offset at which a key differs from the first key of its run, and its next six bytes. Different
+/// codes sort like their keys, which saves a cache miss for each comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Code(u64);
+pub struct OffsetValueCode(u64);
 
-impl Code {
-    /// `key` is not before `first`.
-    fn new(key: &[u8], first: &[u8]) -> Code {
+impl OffsetValueCode {
+    /// Computes the code of `key` relative to `first`. `key` must not sort before `first`.
+    fn new(key: &[u8], first: &[u8]) -> OffsetValueCode {
         let common = key.iter().zip(first).take(u16::MAX.into()).take_while(|(a, b)| a == b).count();
         let append = |code: u64, at: usize| code << 8 | u64::from(key.get(at).copied().unwrap_or(0));
-        Code((common..common + 6).fold(u64::from(!(common as u16)), append))
+        OffsetValueCode((common..common + 6).fold(u64::from(!(common as u16)), append))
     }
 }
 
@@ -49,25 +49,25 @@ impl<V> Keyed for (Arc<str>, V) {
     }
 }
 
-/// The sorted set.
-pub struct Sorted<T> {
-    /// Never empty, and in ascending order.
+/// A set of items that are sorted by their keys, stored in runs.
+pub struct SortedSet<T> {
+    /// The runs in ascending order. No run is empty.
     runs: Vec<Vec<T>>,
     len: usize,
-    /// The run of the last insertion. Keys often come in groups that begin alike.
+    /// The run of the last insertion, which is tried first: consecutive keys often have the same prefix.
     recent: usize,
 }
 
-/// The run and position of a key, or those where it belongs. It is valid until the set changes.
-pub(crate) type Position = Result<(usize, usize), (usize, usize)>;
+/// The run and index of a key (`Ok`), or where it would be inserted (`Err`). Valid until the set changes.
+pub(crate) type SearchResult = Result<(usize, usize), (usize, usize)>;
 
-impl<T> Default for Sorted<T> {
-    fn default() -> Sorted<T> {
-        Sorted { runs: Vec::new(), len: 0, recent: 0 }
+impl<T> Default for SortedSet<T> {
+    fn default() -> SortedSet<T> {
+        SortedSet { runs: Vec::new(), len: 0, recent: 0 }
     }
 }
 
-impl<T: Keyed> Sorted<T> {
+impl<T: Keyed> SortedSet<T> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -77,8 +77,8 @@ impl<T: Keyed> Sorted<T> {
         self.at(self.find(key))
     }
 
-    /// The item that [`Sorted::find`] has found.
-    pub(crate) fn at(&self, position: Position) -> Option<&T> {
+    /// The item that [`SortedSet::find`] has found.
+    pub(crate) fn at(&self, position: SearchResult) -> Option<&T> {
         let (run, at) = position.ok()?;
         Some(&self.runs[run][at])
     }
@@ -88,8 +88,8 @@ impl<T: Keyed> Sorted<T> {
         self.replace_at(self.find(item.key()), item)
     }
 
-    /// The same with the position of its key.
-    pub(crate) fn replace_at(&mut self, position: Position, mut item: T) -> Option<T> {
+    /// Inserts an item at the position that `find` has returned for its key. Returns the item that had the same key.
+    pub(crate) fn replace_at(&mut self, position: SearchResult, mut item: T) -> Option<T> {
         match position {
             Ok((run, at)) => {
                 self.recent = run;
@@ -126,7 +126,7 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// Items from `low` on, in order.
-    pub fn from<'a>(&'a self, low: Bound<&[u8]>) -> impl Iterator<Item = &'a T> + use<'a, T> {
+    pub fn iter_from<'a>(&'a self, low: Bound<&[u8]>) -> impl Iterator<Item = &'a T> + use<'a, T> {
         let (run, at) = match low {
             Bound::Unbounded => (0, 0),
             Bound::Included(key) => self.find(key).unwrap_or_else(|position| position),
@@ -140,7 +140,7 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// The items in order, without the first `skip`. Whole runs are skipped at once.
-    pub(crate) fn starting_at(&self, skip: usize) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter_skipping(&self, skip: usize) -> impl Iterator<Item = &T> {
         let (mut left, mut first) = (skip, 0);
         while let Some(run) = self.runs.get(first).filter(|run| run.len() <= left) {
             left -= run.len();
@@ -150,7 +150,7 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// Searches for a key.
-    pub(crate) fn find(&self, key: &[u8]) -> Position {
+    pub(crate) fn find(&self, key: &[u8]) -> SearchResult {
         let begins_before = |run: &Vec<T>| run[0].key() <= key;
         let is_recent = self.runs.get(self.recent).is_some_and(begins_before)
             && !self.runs.get(self.recent + 1).is_some_and(begins_before);
@@ -158,7 +158,7 @@ impl<T: Keyed> Sorted<T> {
         // The last run that begins at or before the key.
         let Some(run) = behind.checked_sub(1) else { return Err((0, 0)) };
         let items = &self.runs[run];
-        let code = items[0].code().map(|_| Code::new(key, items[0].key()));
+        let code = items[0].code().map(|_| OffsetValueCode::new(key, items[0].key()));
         let position =
             items.binary_search_by(|item| item.code().cmp(&code).then_with(|| item.key().cmp(key)));
         position.map(|at| (run, at)).map_err(|at| (run, at))
@@ -174,16 +174,16 @@ impl<T: Keyed> Sorted<T> {
             return;
         }
         if at == RUN_MAX {
-            // Items that come in order fill their runs.
+            // Do not split when appending, so that items that are inserted in order fill their runs completely.
             match self.runs.get_mut(run + 1).filter(|next| next.len() < RUN_MAX) {
                 Some(next) => insert_growing(next, 0, item),
                 None => self.runs.insert(run + 1, new_run(item)),
             }
             return;
         }
-        let mut upper = shrunk(items.drain(RUN_MAX / 2..));
+        let mut upper = compact_run(items.drain(RUN_MAX / 2..));
         renew_codes(&mut upper, 0);
-        *items = shrunk(items.drain(..));
+        *items = compact_run(items.drain(..));
         match at.checked_sub(RUN_MAX / 2) {
             Some(at) => insert_growing(&mut upper, at, item),
             None => insert_growing(items, at, item),
@@ -191,17 +191,18 @@ impl<T: Keyed> Sorted<T> {
         self.runs.insert(run + 1, upper);
     }
 
-    /// Joins a run with the next one if both fit easily. Otherwise shrinks it if it has much unused memory.
+    /// Merges a run with the next one if together they fill at most half a run. Otherwise shrinks it if it has much unused
+    /// memory.
     fn join_next(&mut self, run: usize) {
         let items = &self.runs[run];
         match self.runs.get(run + 1) {
             Some(next) if items.len() + next.len() <= RUN_MAX / 2 => {
                 let (seam, next) = (items.len(), self.runs.remove(run + 1));
-                self.runs[run] = shrunk(std::mem::take(&mut self.runs[run]).into_iter().chain(next));
+                self.runs[run] = compact_run(std::mem::take(&mut self.runs[run]).into_iter().chain(next));
                 renew_codes(&mut self.runs[run], seam);
             }
             _ if items.capacity() > items.len() * 2 => {
-                self.runs[run] = shrunk(std::mem::take(&mut self.runs[run]).into_iter());
+                self.runs[run] = compact_run(std::mem::take(&mut self.runs[run]).into_iter());
             }
             _ => {}
         }
@@ -214,12 +215,12 @@ fn new_run<T: Keyed>(item: T) -> Vec<T> {
     run
 }
 
-/// Sets the code of an item, and those of later items that still refer to another first key. The common part with any first key
-/// only shrinks along a run, so all codes behind an unchanged one are right too.
+/// Recomputes the code of the item at `from`, and of later items whose code still refers to another first key. The common
+/// prefix with any first key only shrinks along a run, so all codes after an unchanged one are right too.
 fn renew_codes<T: Keyed>(items: &mut [T], from: usize) {
     for at in from..items.len() {
         let Some(old) = items[at].code() else { return };
-        let new = Code::new(items[at].key(), items[0].key());
+        let new = OffsetValueCode::new(items[at].key(), items[0].key());
         if at > from && new == old {
             return;
         }
@@ -227,15 +228,15 @@ fn renew_codes<T: Keyed>(items: &mut [T], from: usize) {
     }
 }
 
-/// A run with little unused memory.
-fn shrunk<T>(items: impl Iterator<Item = T>) -> Vec<T> {
+/// Collects items into a run with little unused capacity.
+fn compact_run<T>(items: impl Iterator<Item = T>) -> Vec<T> {
     let count = items.size_hint().0;
     let mut run = Vec::with_capacity((count + count / 8 + 1).min(RUN_MAX));
     run.extend(items);
     run
 }
 
-/// Inserts into a run that is not full. It grows by an eighth, not by doubling.
+/// Inserts an item into a run that is not full. The run grows by an eighth, not by doubling.
 fn insert_growing<T: Keyed>(items: &mut Vec<T>, at: usize, item: T) {
     if items.len() == items.capacity() {
         let more = (items.len() / 8).max(4).min(RUN_MAX - items.len());
@@ -261,14 +262,14 @@ mod tests {
         number.to_string().into_bytes().into()
     }
 
-    impl Keyed for (Vec<u8>, Code) {
+    impl Keyed for (Vec<u8>, OffsetValueCode) {
         fn key(&self) -> &[u8] {
             &self.0
         }
-        fn code(&self) -> Option<Code> {
+        fn code(&self) -> Option<OffsetValueCode> {
             Some(self.1)
         }
-        fn set_code(&mut self, code: Code) {
+        fn set_code(&mut self, code: OffsetValueCode) {
             self.1 = code;
         }
     }
@@ -281,28 +282,34 @@ mod tests {
             (state >> 33) as usize % below
         };
         let parts: [&[u8]; 5] = [b"\0", b"a", b"b", b"\xff", b"longer than a code"];
-        let (mut sorted, mut model) = (Sorted::default(), std::collections::BTreeSet::new());
+        let (mut sorted, mut model) = (SortedSet::default(), std::collections::BTreeSet::new());
         for step in 0..12_000 {
             let key: Vec<u8> = (0..random(8)).flat_map(|_| parts[random(5)]).copied().collect();
             if step % 4_000 < 2_500 {
-                assert_eq!(sorted.replace((key.clone(), Code::default())).is_none(), model.insert(key));
+                assert_eq!(
+                    sorted.replace((key.clone(), OffsetValueCode::default())).is_none(),
+                    model.insert(key)
+                );
             } else {
                 let key = model.range(key.clone()..).next().cloned().unwrap_or(key);
                 assert_eq!(sorted.take(&key).is_some(), model.remove(&key));
             }
             if step % 20 == 0 {
-                assert!(sorted.starting_at(0).map(|item| &item.0).eq(&model));
+                assert!(sorted.iter_skipping(0).map(|item| &item.0).eq(&model));
                 for run in &sorted.runs {
-                    assert!(run.iter().all(|(key, code)| *code == Code::new(key, &run[0].0)), "step {step}");
+                    assert!(
+                        run.iter().all(|(key, code)| *code == OffsetValueCode::new(key, &run[0].0)),
+                        "step {step}"
+                    );
                 }
             }
         }
     }
 
-    fn check(sorted: &Sorted<(Box<[u8]>, u32)>, model: &BTreeMap<Box<[u8]>, u32>) {
+    fn check(sorted: &SortedSet<(Box<[u8]>, u32)>, model: &BTreeMap<Box<[u8]>, u32>) {
         assert_eq!(sorted.len(), model.len());
         assert!(sorted.runs.iter().all(|run| (1..=RUN_MAX).contains(&run.len())));
-        let all = sorted.from(Bound::Unbounded).map(|(key, value)| (key, value));
+        let all = sorted.iter_from(Bound::Unbounded).map(|(key, value)| (key, value));
         assert!(all.eq(model.iter()));
     }
 
@@ -313,7 +320,7 @@ mod tests {
             rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (rng >> 33) as u32 % below
         };
-        let (mut sorted, mut model) = (Sorted::default(), BTreeMap::new());
+        let (mut sorted, mut model) = (SortedSet::default(), BTreeMap::new());
         // The set grows, then it shrinks until it is empty.
         for (inserts, steps) in [(9, 40_000), (5, 10_000), (2, 60_000)] {
             for step in 0..steps {
@@ -328,7 +335,7 @@ mod tests {
                 let probe = key(random(20_000));
                 assert_eq!(sorted.get(&probe).map(|(_, value)| value), model.get(&probe));
                 for low in [Bound::Included(&*probe), Bound::Excluded(&*probe)] {
-                    let after = sorted.from(low).take(3).map(|(key, value)| (key, value));
+                    let after = sorted.iter_from(low).take(3).map(|(key, value)| (key, value));
                     assert!(after.eq(model.range::<[u8], _>((low, Bound::Unbounded)).take(3)));
                 }
                 if step % 5_000 == 0 {
@@ -344,7 +351,7 @@ mod tests {
     }
 
     /// Allocated items for each item in the set.
-    fn allocated(sorted: &Sorted<(Box<[u8]>, u32)>) -> f64 {
+    fn allocated(sorted: &SortedSet<(Box<[u8]>, u32)>) -> f64 {
         sorted.runs.iter().map(Vec::capacity).sum::<usize>() as f64 / sorted.len() as f64
     }
 
@@ -356,7 +363,7 @@ mod tests {
         // The prime does not divide the count, so that each number comes once.
         let scattered = (0..count).map(|n| (u64::from(n) * 7_919 % u64::from(count)) as u32).collect();
         for order in [ascending, descending, scattered] {
-            let mut sorted = Sorted::default();
+            let mut sorted = SortedSet::default();
             for &number in &order {
                 sorted.replace((format!("{number:08}").into_bytes().into(), 0));
             }

@@ -17,11 +17,11 @@ impl<T> SplitTable<T> {
     /// The part for the entries with this hash.
     #[inline]
     pub(crate) fn part(&self, hash: u64) -> &HashTable<T> {
-        &self.0[number(hash)]
+        &self.0[part_index(hash)]
     }
 
     pub(crate) fn part_mut(&mut self, hash: u64) -> &mut HashTable<T> {
-        &mut self.0[number(hash)]
+        &mut self.0[part_index(hash)]
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
@@ -36,9 +36,9 @@ impl<T> SplitTable<T> {
     }
 }
 
-/// A part uses both ends of the hash itself.
+/// Selects a part by the middle bits of the hash, because each part uses the highest and the lowest bits itself.
 #[inline]
-fn number(hash: u64) -> usize {
+fn part_index(hash: u64) -> usize {
     (hash >> 32) as usize % PARTS
 }
 

@@ -1,6 +1,6 @@
 //! The counters of a shard, with their names in EMQ X 4.4. The driver reads them and adds up those of all shards.
 
-/// Declares a structure of counters. Each row is a sentence about the counter, its field, and its name for operators.
+/// Declares a struct of counters. Each row has the description of a counter, its field, and its metric name.
 #[macro_export]
 macro_rules! counters {
     ($(#[$about:meta])* $type:ident { $($(#[doc = $help:literal])+ $field:ident = $name:literal,)* }) => {
@@ -210,7 +210,7 @@ counters! {
     }
 }
 
-/// The current numbers of one shard.
+/// The current gauge values of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
     /// Clients with a connection (`live_connections.count`).
@@ -223,16 +223,16 @@ pub struct Gauges {
     pub subscriptions_shared: u64,
     /// Filters with subscribers on this shard (`topics.count`).
     pub filters: u64,
-    /// Filters of the whole cluster that only the replicated sessions know.
+    /// Number of filters in the whole cluster that only replicated sessions subscribe to.
     pub replicated_routes: u64,
     /// Sessions on disk (`sessions.stored`).
     pub sessions_stored: u64,
-    /// Size of their log (`sessions.log_bytes`).
+    /// Size in bytes of the log of stored sessions (`sessions.log_bytes`).
     pub session_log_bytes: u64,
 }
 
 impl Gauges {
-    /// Adds another shard's numbers.
+    /// Adds the gauges of another shard.
     pub fn add(&mut self, other: &Gauges) {
         self.connections += other.connections;
         self.sessions += other.sessions;

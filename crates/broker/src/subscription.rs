@@ -9,7 +9,7 @@ use crate::routes::{FilterId, Member};
 /// An entry of a shard's index, in eight bytes: a session with the options of its subscription, or a shared group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    /// The slot of the session; with the upper bit set the number of the group.
+    /// The slot of the session or, if the highest bit is set, the number of the shared group.
     number: u32,
     /// The options, see [`Options::pack`].
     options: u32,
@@ -30,7 +30,7 @@ impl Target {
         Target { number: session, options }
     }
 
-    pub(crate) fn of_group(group: u32) -> Target {
+    pub(crate) fn for_group(group: u32) -> Target {
         Target { number: group | GROUP, options: 0 }
     }
 
@@ -117,7 +117,7 @@ impl Options {
             | self.identifier << 4
     }
 
-    /// The operation that a client needs permission for.
+    /// The ACL operation that a client needs permission for to subscribe with these options.
     pub(crate) fn operation(self) -> Operation {
         Operation::Subscribe { qos: QoS::from_bits(self.qos).unwrap_or_default() }
     }

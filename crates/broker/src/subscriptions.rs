@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 use crate::client::Client;
 use crate::effects::{Effects, InterestChange, Ticket};
 use crate::groups::{Group, GroupRules, Groups, shared_key};
-use crate::holders::{Holder, HolderChange, Lifetime};
+use crate::holders::{ClientIdHash, HolderChange, SessionLifetime};
 use crate::routes::{Destination, FilterId, GroupCount, Member, Set, Table};
 use crate::selection::Selection;
 use crate::shrink::Shrink;
@@ -18,43 +18,44 @@ use crate::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
 pub(crate) struct Subscriptions {
-    /// This shard.
+    /// This shard as a routing destination.
     pub(crate) destination: Destination,
     /// See [`crate::ShardConfig::node_key`].
     pub(crate) node_key: u64,
     pub(crate) index: Table<Target>,
     pub(crate) groups: Groups,
     rules: GroupRules,
-    /// The filters of observers are looked up with those of sessions, so publishers cache the result.
+    /// The events and filters that observers want. They are looked up with the filters of sessions, so publishers cache the
+    /// result.
     selection: Selection,
-    /// Counts changes of group members, of the rules and of the selection.
+    /// Incremented when group members, the group rules or the observers' selection change.
     groups_version: u64,
-    /// Counts subscriptions with QoS 1 or 2 of persistent sessions, by [`Subscription::key`]. Other nodes keep messages for
-    /// them while this node is out of reach.
+    /// Counts the QoS 1 and 2 subscriptions of persistent sessions, by [`Subscription::key`]. Other nodes keep messages for
+    /// these subscriptions while this node is unreachable.
     persistent: HashMap<u64, u32, FixedState>,
-    /// Filters that the session in a slot has exclusively, each with the ticket of its request. Two sessions may have the same
-    /// one until the answer to the later request.
+    /// Exclusive subscriptions by filter and session slot, each with the ticket of its request. Two sessions may have the
+    /// same filter until the later request is answered.
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
-    /// All subscriptions.
+    /// Number of all subscriptions.
     pub(crate) count: u64,
-    /// Shared ones among them.
+    /// Number of shared subscriptions, which are included in `count`.
     pub(crate) shared_count: u64,
-    /// A filter was announced after the last SUBACK began to wait for routes. Other destinations may not know it yet, and its
-    /// next subscriber announces nothing.
+    /// True if a filter was announced after the last SUBACK began to wait for routes. Other destinations may not know that
+    /// filter yet, so the next SUBACK has to wait even if it announces nothing.
     pub(crate) has_unawaited_routes: bool,
 }
 
 /// The result of [`Subscriptions::add`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Added {
-    /// The session had no such subscription.
+pub(crate) struct AddOutcome {
+    /// True if the session did not have this subscription before.
     pub(crate) is_new: bool,
-    /// Other destinations were told.
+    /// True if the subscription was announced to the other shards and nodes.
     pub(crate) is_announced: bool,
 }
 
 impl Subscriptions {
-    /// No subscriptions; `index_seed` decides how filters are hashed, `group_seed` how groups are.
+    /// Creates an empty index. `index_seed` is the hash seed for filters, and `group_seed` that for shared groups.
     pub(crate) fn new(
         destination: Destination,
         node_key: u64,
@@ -84,7 +85,7 @@ impl Subscriptions {
 
     pub(crate) fn set_rules(&mut self, rules: GroupRules) {
         self.rules = rules;
-        // Targets that were looked up before hold the old strategies.
+        // Invalidate cached targets, which hold the old dispatch strategies.
         self.groups_version += 1;
     }
 
@@ -93,12 +94,13 @@ impl Subscriptions {
         &self.selection
     }
 
-    pub(crate) fn select(&mut self, selection: Selection) {
+    pub(crate) fn set_selection(&mut self, selection: Selection) {
         self.selection = selection;
         self.groups_version += 1;
     }
 
-    /// Changes with every change of the index, the groups or the rules: targets that were looked up before are outdated.
+    /// A number that changes with every change of the index, the groups or the rules. Cached targets of another version are
+    /// outdated.
     #[inline]
     pub(crate) fn version(&self) -> u64 {
         self.index.version() + self.groups_version
@@ -113,7 +115,7 @@ impl Subscriptions {
         filter: &str,
         options: Options,
         fx: &mut impl Effects,
-    ) -> Added {
+    ) -> AddOutcome {
         let (subscription, added) = match group {
             None => self.add_plain(slot, client, filter, options, fx),
             Some(name) => self.add_member(slot, client, name, filter, options, fx),
@@ -140,13 +142,13 @@ impl Subscriptions {
         filter: &str,
         options: Options,
         fx: &mut impl Effects,
-    ) -> (Subscription, Added) {
+    ) -> (Subscription, AddOutcome) {
         let inserted = self.index.insert(filter, Target::new(slot, options.pack()));
         let before = inserted.replaced.map(|t| Subscription::new(inserted.id, None, t.options()));
         let subscription = Subscription::new(inserted.id, None, options);
-        self.note_persistent(client, before, Some(subscription), filter, fx);
+        self.update_persistent_counts(client, before, Some(subscription), filter, fx);
         let is_new = inserted.replaced.is_none();
-        (subscription, Added { is_new, is_announced: is_new && self.announce_if_first(inserted.id, fx) })
+        (subscription, AddOutcome { is_new, is_announced: is_new && self.announce_if_first(inserted.id, fx) })
     }
 
     /// Tells the other destinations of a filter that has just got its first plain subscriber.
@@ -154,7 +156,7 @@ impl Subscriptions {
     fn announce_if_first(&mut self, id: FilterId, fx: &mut impl Effects) -> bool {
         let is_first = self.index.members(id).iter().filter(|t| t.group().is_none()).take(2).count() == 1;
         self.has_unawaited_routes |= is_first;
-        if is_first && let Some(filter) = self.index.shared_filter(id) {
+        if is_first && let Some(filter) = self.index.filter_arc(id) {
             fx.interest_changed(InterestChange::Add(filter));
         }
         is_first
@@ -168,9 +170,9 @@ impl Subscriptions {
         filter: &str,
         options: Options,
         fx: &mut impl Effects,
-    ) -> (Subscription, Added) {
+    ) -> (Subscription, AddOutcome) {
         let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
-        let id = self.index.insert(filter, Target::of_group(number)).id;
+        let id = self.index.insert(filter, Target::for_group(number)).id;
         let (member, is_connected) = (Target::new(slot, options.pack()), client.is_connected());
         let is_new = self.groups.group_mut(number).is_some_and(|g| {
             if client.is_replicated { g.insert_replicated(slot) } else { g.insert(member, is_connected) }
@@ -182,8 +184,8 @@ impl Subscriptions {
             self.shared_count += 1;
         }
         let key = shared_key(name, filter);
-        self.note_persistent(client, before, Some(subscription), &key, fx);
-        (subscription, Added { is_new, is_announced: is_new })
+        self.update_persistent_counts(client, before, Some(subscription), &key, fx);
+        (subscription, AddOutcome { is_new, is_announced: is_new })
     }
 
     /// Ends the subscription with this key. Returns false if there is none.
@@ -204,27 +206,33 @@ impl Subscriptions {
         if let Some(arriving) = &mut client.arriving {
             arriving.resubscribed = true;
         }
-        self.forget(slot, client, ended, fx);
+        self.remove_from_index(slot, client, ended, fx);
         true
     }
 
-    /// Removes a subscription from the index that its session does not have any more.
-    pub(crate) fn forget(&mut self, slot: u32, client: &Client, ended: Subscription, fx: &mut impl Effects) {
+    /// Removes a subscription from the index, after it was removed from its session.
+    pub(crate) fn remove_from_index(
+        &mut self,
+        slot: u32,
+        client: &Client,
+        ended: Subscription,
+        fx: &mut impl Effects,
+    ) {
         self.count -= 1;
         let Some(number) = ended.group() else {
-            let Some(filter) = self.index.shared_filter(ended.filter).cloned() else { return };
+            let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
             self.remove_plain(slot, ended.filter, &filter, fx);
-            self.note_persistent(client, Some(ended), None, &filter, fx);
+            self.update_persistent_counts(client, Some(ended), None, &filter, fx);
             return;
         };
         self.shared_count -= 1;
         let key = self.groups.group(number).map(Group::key).unwrap_or_default();
-        self.note_persistent(client, Some(ended), None, &key, fx);
+        self.update_persistent_counts(client, Some(ended), None, &key, fx);
         self.remove_member(slot, ended.filter, number, fx);
     }
 
-    /// Adds a new subscription of a feature. It has no session, and is not counted.
+    /// Adds a new subscription of a feature, such as a bridge. The subscription has no session, and is not counted.
     pub(crate) fn add_feature(
         &mut self,
         slot: u32,
@@ -239,7 +247,7 @@ impl Subscriptions {
             return;
         };
         let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
-        self.index.insert(filter, Target::of_group(number));
+        self.index.insert(filter, Target::for_group(number));
         if self.groups.group_mut(number).is_some_and(|group| group.insert(target, true)) {
             self.announce_members(number, fx);
         }
@@ -288,16 +296,17 @@ impl Subscriptions {
         Some(Subscription::key_of(self.index.find(filter)?, number))
     }
 
-    /// The filter of a subscription, as other nodes are told of it: that of a member as `$share/…` or `$queue/…`.
-    pub(crate) fn text(&self, subscription: Subscription) -> String {
+    /// The filter of a subscription as it is announced to other nodes: with `$share/…` or `$queue/…` if it is shared.
+    pub(crate) fn filter_text(&self, subscription: Subscription) -> String {
         match subscription.group().and_then(|number| self.groups.group(number)) {
             Some(group) => group.key(),
             None => self.index.filter(subscription.filter).to_owned(),
         }
     }
 
-    /// The session of a connected client is not replicated any more, so this shard picks it in its groups.
-    pub(crate) fn count_as_member(&mut self, slot: u32, client: &Client, fx: &mut impl Effects) {
+    /// Makes a connected client an ordinary local member of its shared groups, after its session has stopped being
+    /// replicated.
+    pub(crate) fn make_local_group_member(&mut self, slot: u32, client: &Client, fx: &mut impl Effects) {
         for own in client.subscriptions() {
             let Some(number) = own.group() else { continue };
             if let Some(group) = self.groups.group_mut(number) {
@@ -308,7 +317,7 @@ impl Subscriptions {
         }
     }
 
-    /// A member of these groups has connected or disconnected.
+    /// Records that a member of these shared groups has connected or disconnected.
     pub(crate) fn set_connected(
         &mut self,
         slot: u32,
@@ -335,15 +344,15 @@ impl Subscriptions {
         }
     }
 
-    /// Everything that other destinations were told: plain filters, and groups with their members.
-    pub(crate) fn announced(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
+    /// Everything that was announced to other destinations: plain filters, and shared groups with their member counts.
+    pub(crate) fn announced_interest(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         let has_plain = |targets: &[Target]| targets.iter().any(|t| t.group().is_none());
         let plain = self.index.iter().filter(|(_, _, targets)| has_plain(targets)).map(|(_, f, _)| f);
         let groups = self.groups.iter().map(|g| (g.key(), g.count(self.rules.connected_first)));
         (plain.collect(), groups.collect())
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees unused capacity after a load peak.
     pub(crate) fn shrink(&mut self) {
         self.persistent.shrink();
     }
@@ -352,16 +361,19 @@ impl Subscriptions {
 /// Subscriptions of persistent sessions. Other nodes are told of them, and keep acknowledged messages for them while this
 /// node is out of reach.
 impl Subscriptions {
-    /// The session of a client has become persistent, or is no longer.
+    /// Updates the counts when the session of a client becomes persistent, or stops being persistent.
     pub(crate) fn set_persistent(&mut self, client: &Client, is_persistent: bool, fx: &mut impl Effects) {
         for subscription in client.subscriptions() {
             if subscription.options().qos > 0 {
-                let text = self.text(*subscription);
+                let text = self.filter_text(*subscription);
                 self.count_persistent(client, subscription.key(), &text, is_persistent, fx);
             }
         }
         if !is_persistent && client.subscriptions.is_some() {
-            fx.holders_changed(HolderChange::Entry(Holder::of(&client.id).session(), None));
+            fx.holders_changed(HolderChange::Entry(
+                ClientIdHash::from_client_id(&client.id).session_key(),
+                None,
+            ));
         }
     }
 
@@ -370,8 +382,9 @@ impl Subscriptions {
         self.persistent.contains_key(&subscription.key())
     }
 
-    /// A subscription has changed from `before` to `after`; `text` is its filter, see [`Subscriptions::text`].
-    fn note_persistent(
+    /// Updates the persistent counts for a subscription that changes from `before` to `after`. `text` is from
+    /// [`Subscriptions::filter_text`].
+    fn update_persistent_counts(
         &mut self,
         client: &Client,
         before: Option<Subscription>,
@@ -396,8 +409,8 @@ impl Subscriptions {
         is_added: bool,
         fx: &mut impl Effects,
     ) {
-        let held = Holder::of(&client.id).subscription(text);
-        fx.holders_changed(HolderChange::Entry(held, is_added.then(Lifetime::default)));
+        let held = ClientIdHash::from_client_id(&client.id).subscription_key(text);
+        fx.holders_changed(HolderChange::Entry(held, is_added.then(SessionLifetime::default)));
         let count = self.persistent.entry(key).or_default();
         let before = *count;
         *count = if is_added { before + 1 } else { before.saturating_sub(1) };
@@ -416,9 +429,12 @@ impl Client {
     #[inline]
     pub(crate) fn announce_lifetime(&self, fx: &mut impl Effects) {
         if self.is_kept_here() {
-            let lifetime = Lifetime { expiry_secs: self.expiry, is_connected: self.is_connected() };
+            let lifetime = SessionLifetime { expiry_secs: self.expiry, is_connected: self.is_connected() };
             let lifetime = self.subscriptions.is_some().then_some(lifetime);
-            fx.holders_changed(HolderChange::Entry(Holder::of(&self.id).session(), lifetime));
+            fx.holders_changed(HolderChange::Entry(
+                ClientIdHash::from_client_id(&self.id).session_key(),
+                lifetime,
+            ));
         }
     }
 }
@@ -435,23 +451,23 @@ impl Subscriptions {
         self.exclusive.contains_key(&(filter, slot))
     }
 
-    /// Notes that a subscribed filter is the session's exclusively; `ticket` is that of the request.
-    pub(crate) fn hold_exclusive(&mut self, slot: u32, filter: &str, ticket: Ticket) {
+    /// Marks a subscribed filter as exclusive to the session. `ticket` identifies the request for the filter.
+    pub(crate) fn mark_exclusive(&mut self, slot: u32, filter: &str, ticket: Ticket) {
         if let Some(id) = self.index.find(filter) {
             self.exclusive.insert((id, slot), ticket);
         }
     }
 
-    /// Gives a filter back if the session has it exclusively.
+    /// Releases a filter in the cluster if the session has it exclusively.
     pub(crate) fn release_exclusive(&mut self, slot: u32, filter: FilterId, fx: &mut impl Effects) {
         if let Some(ticket) = self.exclusive.remove(&(filter, slot)) {
-            fx.give_back(self.index.filter(filter), ticket);
+            fx.release_exclusive(self.index.filter(filter), ticket);
         }
     }
 
-    /// Another node's client has the filter that was granted with this ticket. Returns the slot of the session that had it here,
-    /// and the key of its subscription.
-    pub(crate) fn lose_exclusive(&mut self, filter: &str, ticket: Ticket) -> Option<(u32, u64)> {
+    /// Revokes the exclusive filter that was granted with this ticket, because a client of another node has it. Returns the
+    /// slot of the local session that had it, and the key of its subscription.
+    pub(crate) fn revoke_exclusive(&mut self, filter: &str, ticket: Ticket) -> Option<(u32, u64)> {
         let id = self.index.find(filter)?;
         let mut sessions = self.exclusive.range((id, 0)..=(id, u32::MAX));
         let (_, slot) = *sessions.find(|(_, of)| **of == ticket)?.0;
@@ -460,7 +476,7 @@ impl Subscriptions {
     }
 
     /// The filters that sessions have exclusively, with their slots.
-    pub(crate) fn exclusive(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub(crate) fn exclusive_filters(&self) -> impl Iterator<Item = (&str, u32)> {
         self.exclusive.keys().map(|(id, slot)| (self.index.filter(*id), *slot))
     }
 }

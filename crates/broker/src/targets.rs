@@ -1,33 +1,34 @@
 //! The targets of a topic, seen from one shard: its sessions, other destinations, and shared groups. Each publisher keeps the targets
 //! of its last topic. `lookup.rs` finds them.
 
-use crate::groups::{GroupTargets, Picks};
-use crate::replicated::trail::Trail;
+use crate::groups::{GroupTargets, LastSelections};
+use crate::replicated::trail::RecentPublishes;
 use crate::routes::Destination;
 use crate::subscription::Target;
 
-/// Sessions, and groups, that a publisher remembers. If many clients publish to all the others, a list for each of them takes
-/// too much memory: the shard then remembers only the targets of the last such topic.
+/// Maximum number of sessions, and of groups, in the route cache of one publisher. If many clients publish to all the
+/// others, a list for each takes too much memory: the shard then caches only the targets of the last such topic.
 const REMEMBERED_MAX: usize = 256;
 
 /// The targets of one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     topic: String,
-    /// See [`crate::lookup::versions`]. 0: never looked up.
+    /// The index versions at the last look-up, see [`crate::lookup::routing_versions`]. 0 if the topic was never looked up.
     versions: (u64, u64),
     /// Sessions of this shard.
     pub(crate) own: Vec<Target>,
     /// Destinations with plain subscribers.
     pub(crate) destinations: Vec<Destination>,
-    /// Destinations out of reach with persistent sessions, for which acknowledged messages wait. Also the Raft log, if it wants only those.
+    /// Unreachable nodes with persistent sessions, for which QoS 1 and 2 messages are kept. Also the Raft log, if it wants
+    /// no QoS 0.
     pub(crate) absent: Vec<Destination>,
     pub(crate) groups: Vec<GroupTargets>,
-    /// Some target is the Raft log.
+    /// True if the Raft log is one of the targets.
     pub(crate) has_log: bool,
     /// Observers may want events of this topic.
     pub(crate) is_observed: bool,
-    /// The cached answer of [`Targets::is_any_twice`].
+    /// The cached result of [`Targets::has_duplicate_session`].
     is_any_twice: Option<bool>,
 }
 
@@ -35,17 +36,17 @@ pub(crate) struct Targets {
 #[derive(Debug, Default)]
 pub(crate) struct RouteCache {
     pub(crate) targets: Targets,
-    /// The last choices in shared groups.
-    pub(crate) picks: Picks,
+    /// The members that this publisher has last picked in shared groups.
+    pub(crate) picks: LastSelections,
     /// Identifies the publisher to the nodes of group members.
     pub(crate) token: u64,
-    pub(crate) trail: Trail,
+    pub(crate) trail: RecentPublishes,
 }
 
 impl Targets {
     /// True if these are the targets of `topic`, looked up with these versions.
     #[inline]
-    pub(crate) fn are_of(&self, topic: &str, versions: (u64, u64)) -> bool {
+    pub(crate) fn are_current_for(&self, topic: &str, versions: (u64, u64)) -> bool {
         self.versions == versions && self.topic == topic
     }
 
@@ -63,7 +64,7 @@ impl Targets {
     }
 
     /// True if a session gets each message more than once, as several of its filters match.
-    pub(crate) fn is_any_twice(&mut self) -> bool {
+    pub(crate) fn has_duplicate_session(&mut self) -> bool {
         *self.is_any_twice.get_or_insert_with(|| {
             let mut sessions: Vec<u32> = self.own.iter().map(|target| target.session()).collect();
             sessions.sort_unstable();
@@ -71,8 +72,8 @@ impl Targets {
         })
     }
 
-    /// True if these are too many to be kept for each publisher.
-    pub(crate) fn are_many(&self) -> bool {
+    /// True if there are too many targets to cache them for each publisher.
+    pub(crate) fn are_too_many_to_cache(&self) -> bool {
         self.own.capacity().max(self.groups.capacity()) > REMEMBERED_MAX
     }
 
@@ -85,13 +86,13 @@ impl Targets {
     }
 
     /// True if all subscribers are out of reach.
-    pub(crate) fn are_only_absent(&self) -> bool {
+    pub(crate) fn are_all_unreachable(&self) -> bool {
         let is_absent = |group: &GroupTargets| group.candidates.iter().all(|c| c.is_absent);
         self.own.is_empty() && self.destinations.is_empty() && self.groups.iter().all(is_absent)
     }
 
-    /// The destinations out of reach where an acknowledged message may have to wait.
-    pub(crate) fn out_of_reach(&self) -> impl Iterator<Item = Destination> {
+    /// The unreachable nodes for which a QoS 1 or 2 message may have to be kept.
+    pub(crate) fn unreachable_nodes(&self) -> impl Iterator<Item = Destination> {
         let of_groups = self.groups.iter().flat_map(|group| &group.candidates).filter(|c| c.is_absent);
         self.absent
             .iter()

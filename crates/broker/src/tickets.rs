@@ -15,22 +15,22 @@ use crate::shrink::Shrink;
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredAck {
     pub slot: u32,
-    /// Of the connection. The client may have a newer one by the end of the ticket.
+    /// The serial number of the connection. The client may have a newer connection when the ticket ends.
     pub serial: u64,
     pub ack: AckTicket,
-    /// The reason code if no hold fails.
+    /// The reason code to send if none of the awaited operations fails.
     pub reason: Reason,
 }
 
-/// The open tickets of a shard. A [`Ticket`] has the key of its entry in its low half. The high half is from the number of the
-/// entry, so that a late release cannot end another ticket.
+/// The open tickets (delayed acknowledgements) of a shard. The low half of a [`Ticket`] is the slab key of its entry. The
+/// high half is a sequence number, so that a late release cannot end another ticket.
 #[derive(Default)]
 pub struct Tickets {
-    open: Slab<Entry>,
+    open: Slab<OpenTicket>,
     issued: u64,
 }
 
-struct Entry {
+struct OpenTicket {
     number: u64,
     holds: u32,
     error: Option<Reason>,
@@ -38,30 +38,31 @@ struct Entry {
 }
 
 impl Tickets {
-    /// Adds a hold to a ticket, or to a new one. Each hold needs one call of [`crate::Shard::release`].
+    /// Adds a wait (hold) to `ticket`, or to a new ticket if it is `None`. Each hold needs one call of
+    /// [`crate::Shard::release`].
     #[inline]
-    pub fn hold(&mut self, ticket: Option<Ticket>) -> Ticket {
+    pub fn add_hold(&mut self, ticket: Option<Ticket>) -> Ticket {
         if let Some(ticket) = ticket {
             self.entry(ticket).expect("a ticket gets its holds before the first release").holds += 1;
             return ticket;
         }
         self.issued += 1;
-        let key = self.open.insert(Entry { number: self.issued, holds: 1, error: None, deferred: None });
+        let key = self.open.insert(OpenTicket { number: self.issued, holds: 1, error: None, deferred: None });
         Ticket(self.issued << 32 | key as u64)
     }
 
-    /// Returns whether a ticket still has a hold.
+    /// True if a ticket still waits for at least one operation.
     pub fn is_held(&mut self, ticket: Ticket) -> bool {
         self.entry(ticket).is_some()
     }
 
     #[inline]
-    pub(crate) fn defer(&mut self, ticket: Ticket, deferred: DeferredAck) {
+    pub(crate) fn attach_ack(&mut self, ticket: Ticket, deferred: DeferredAck) {
         self.entry(ticket).expect("a ticket gets its acknowledgement before the first release").deferred =
             Some(deferred);
     }
 
-    /// Ends a hold. After the last one, returns the acknowledgement with its final reason.
+    /// Ends one wait of a ticket. After the last wait, returns the acknowledgement with its final reason code.
     #[inline]
     pub(crate) fn release(&mut self, ticket: Ticket, reason: Reason) -> Option<DeferredAck> {
         let entry = self.entry(ticket)?;
@@ -70,21 +71,21 @@ impl Tickets {
         if entry.holds > 0 {
             return None;
         }
-        let Entry { error, deferred, .. } = self.open.remove(key(ticket));
+        let OpenTicket { error, deferred, .. } = self.open.remove(slab_key(ticket));
         deferred.map(|deferred| DeferredAck { reason: error.unwrap_or(deferred.reason), ..deferred })
     }
 
-    /// Ends a ticket with all its holds. The caller answers the client.
+    /// Removes a ticket, whatever it still waits for. The caller has to answer the client.
     pub(crate) fn cancel(&mut self, ticket: Ticket) {
         if self.is_held(ticket) {
-            self.open.remove(key(ticket));
+            self.open.remove(slab_key(ticket));
         }
     }
 
     /// Moves the tickets of QoS 2 messages from the `last` connection of a session to its `current` one. Their PUBREC leaves when
     /// the ticket ends, not when the client repeats the message.
-    pub(crate) fn carry_over(&mut self, last: u64, current: u64, session: &mut Session) {
-        if session.awaiting_rel() == 0 || last == 0 || self.open.is_empty() {
+    pub(crate) fn move_to_new_connection(&mut self, last: u64, current: u64, session: &mut Session) {
+        if session.awaiting_rel_count() == 0 || last == 0 || self.open.is_empty() {
             return;
         }
         let all =
@@ -99,16 +100,16 @@ impl Tickets {
     }
 
     #[inline]
-    fn entry(&mut self, ticket: Ticket) -> Option<&mut Entry> {
-        self.open.get_mut(key(ticket)).filter(|entry| entry.number as u32 == (ticket.0 >> 32) as u32)
+    fn entry(&mut self, ticket: Ticket) -> Option<&mut OpenTicket> {
+        self.open.get_mut(slab_key(ticket)).filter(|entry| entry.number as u32 == (ticket.0 >> 32) as u32)
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees unused capacity after a load peak.
     pub(crate) fn shrink(&mut self) {
         self.open.shrink();
     }
 }
 
-fn key(ticket: Ticket) -> usize {
+fn slab_key(ticket: Ticket) -> usize {
     ticket.0 as u32 as usize
 }

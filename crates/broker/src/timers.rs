@@ -1,5 +1,5 @@
-//! Timers of sessions. A session has at most one timer that counts, its earliest. A later time costs nothing: the old timer
-//! fires, finds nothing due, and is set again. So a packet that restarts the keep-alive touches nothing here.
+//! Timers of sessions. Only the earliest timer of a session is in effect. Postponing costs nothing: the old timer fires,
+//! finds nothing due, and is set again. So a packet that restarts the keep-alive touches nothing here.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,7 +22,8 @@ impl Timers {
         self.heap.shrink();
     }
 
-    /// Sets the timer of `key` to `at`, unless an earlier one is set. `armed` is the owner's note of the earliest timer.
+    /// Sets the timer of `key` to `at`, unless an earlier one is set. In `armed` the owner keeps the time of its earliest
+    /// timer.
     pub(crate) fn arm(&mut self, key: u32, at: Option<Now>, armed: &mut Now) {
         let Some(at) = at else { return };
         if at < *armed {
@@ -31,16 +32,16 @@ impl Timers {
         }
     }
 
-    /// Drops outdated timers when they are most of all. Each client that comes and goes leaves one behind, which may be years
-    /// ahead. `is_current`: whether the timer of that key and time counts.
-    pub(crate) fn tidy(&mut self, keys: usize, is_current: impl Fn(u32, Now) -> bool) {
+    /// Drops outdated timers when they are the large majority. Each client that comes and goes leaves a timer behind, which
+    /// may be years ahead. `is_current` tells whether the timer with that key and time is still in effect.
+    pub(crate) fn drop_outdated(&mut self, keys: usize, is_current: impl Fn(u32, Now) -> bool) {
         if self.heap.len() > 4 * keys + 1024 {
             self.heap.retain(|Reverse((at, key))| is_current(*key, *at));
         }
     }
 
-    /// Takes the next timer that is due. If it is the one that its owner has noted, the owner has to clear the note.
-    pub(crate) fn due(&mut self, now: Now) -> Option<(Now, u32)> {
+    /// Removes the next timer that is due. If its time equals the owner's `armed` value, the owner has to reset that value.
+    pub(crate) fn pop_due(&mut self, now: Now) -> Option<(Now, u32)> {
         let Reverse((at, key)) = *self.heap.peek()?;
         if at > now {
             return None;

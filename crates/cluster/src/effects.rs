@@ -4,7 +4,7 @@ use crate::bus::handshake::Peer;
 use crate::cause::Cause;
 use crate::id::{Incarnation, NodeId};
 use crate::name::NodeName;
-use crate::replica::{Buckets, Origin, Stamp};
+use crate::replica::{BucketDigests, Origin, Stamp};
 
 /// A connection of a control lane, numbered by the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,17 +25,17 @@ pub struct RequestId(pub u64);
 /// A request received from another node, to be answered with [`crate::Node::respond`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IncomingRequest {
-    /// The node that sent it.
+    /// The node that sent the request.
     pub from: NodeId,
-    /// The number that the sender gave it.
+    /// The number that the sender gave the request.
     pub number: u64,
 }
 
-/// An owned table: each entry belongs to the node that created it.
+/// Identifies an owned table, in which each entry belongs to the node that created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableId(pub u8);
 
-/// A replicated map: the last writer wins.
+/// Identifies a replicated map, in which the last writer wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MapId(pub u8);
 
@@ -47,7 +47,7 @@ pub type VisitRecords<'a> = dyn FnMut(&[u8], Stamp, Option<&[u8]>) -> bool + 'a;
 /// The records of a replicated map, held by the consumer. Removed keys remain as tombstones until [`Records::purge`],
 /// or until there is no capacity for them.
 pub trait Records {
-    /// The stamp of a key, also of a removed one.
+    /// The stamp of a key, even if the key was removed.
     fn stamp(&self, key: &[u8]) -> Option<Stamp>;
     /// Stores this value, or a tombstone, in place of the record held for the key.
     fn apply(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>, origin: Origin);
@@ -55,47 +55,46 @@ pub trait Records {
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>));
     /// Scans all records, tombstones included, by ascending key, starting after `after`.
     fn scan(&self, after: Option<&[u8]>, visit: &mut VisitRecords<'_>);
-    /// Removes a tombstone for good.
+    /// Removes a tombstone permanently.
     fn purge(&mut self, key: &[u8]);
-    /// The digests of the values held; tombstones do not count.
-    fn buckets(&self) -> &Buckets;
+    /// The digests of the stored values, by bucket. Tombstones are not included.
+    fn buckets(&self) -> &BucketDigests;
 }
 
 /// The driver of a [`crate::Node`], and the consumer of the data that it receives.
 pub trait Effects {
     /// Connects to the node of that name: resolves the host, runs [`crate::bus::handshake::Handshake`] with
-    /// [`crate::bus::handshake::Purpose::Control`], then calls `link_up` or `dial_failed`.
+    /// [`crate::bus::handshake::ConnectionPurpose::Control`], then calls `link_up` or `dial_failed`.
     fn dial(&mut self, dial: DialId, name: &NodeName);
-    /// Writes these bytes to the link, in order. The lane's limit bounds the bytes that wait. They are dropped with the
-    /// link.
+    /// Writes these bytes to the link, in order. The lane's limit bounds the number of unwritten bytes, which are dropped
+    /// when the link ends.
     fn send(&mut self, link: LinkId, bytes: &[u8]);
     /// Closes the link once everything sent before is written, after a second at most. No `link_down` follows.
     fn close(&mut self, link: LinkId);
-    /// Stores the state of the node in place of the previous one. The next start passes it in as
-    /// [`crate::Setup::state`].
+    /// Stores the state of the node in place of the previous state. The next start passes it in as [`crate::Setup::state`].
     fn persist(&mut self, state: &[u8]);
     /// Disconnects the clients, moves all local data to the backup, then calls `wiped`. The data lanes end, because the
     /// identity changes.
-    fn wipe(&mut self, why: &Wipe);
+    fn wipe(&mut self, why: &WipeReason);
 
     /// Scans this node's own entries of a table by ascending key, starting after `after`.
     fn own_entries(&mut self, table: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>);
     /// An entry of another node was created, changed, or (`None`) removed.
     fn table_changed(&mut self, node: NodeId, table: TableId, key: &[u8], value: Option<&[u8]>);
-    /// A snapshot of that node's table begins. Entries that do not arrive again before [`Self::table_complete`] are
-    /// gone; they may be dropped now or then.
+    /// A snapshot of that node's table begins. Entries that do not arrive again before [`Self::table_complete`] are gone;
+    /// the consumer may drop them now or at that call.
     fn table_reset(&mut self, node: NodeId, table: TableId);
     /// The snapshot of the table is complete.
     fn table_complete(&mut self, node: NodeId, table: TableId);
-    /// The node does not serve. Its tables stay, but are to be treated as empty, in one step. A [`DownReason::Silent`]
-    /// node may still run with all its sessions, until [`Self::node_ended`] or [`Self::node_up`].
+    /// Reports that a node is down. Its tables stay, but must be treated as empty, atomically. A [`DownReason::Silent`] node
+    /// may still run with all its sessions, until [`Self::node_ended`] or [`Self::node_up`].
     fn node_down(&mut self, node: NodeId, how: DownReason);
     /// The process of a silent node has ended: its host refuses connections.
     fn node_ended(&mut self, node: NodeId);
-    /// The node had counted this one as down, so messages sent to it by [`crate::Node::cast`] may be lost. Messages
+    /// That node had counted the local node as down, so messages sent to it by [`crate::Node::cast`] may be lost. Messages
     /// that wait for an answer must be sent again.
     fn casts_lost(&mut self, node: NodeId);
-    /// The node serves, in that incarnation. Its tables count again, in one step.
+    /// Reports that a node is up, in that incarnation. Its tables become valid again, atomically.
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation);
 
     /// The records of a replicated map; `None` if this version does not know it.
@@ -123,7 +122,7 @@ pub enum Command {
     JoinDryRun(NodeName),
     /// Leave the cluster; the local data is wiped.
     Leave,
-    /// Remove another node for good.
+    /// Remove another node permanently.
     ForceLeave(NodeName),
     /// Merge the sides of a healed partition, if autoheal is off.
     Heal,
@@ -136,19 +135,19 @@ pub enum Command {
 /// The outcome of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Done.
+    /// The command has succeeded.
     Done,
     /// Nothing to do: the command names this node itself.
     Ignored,
     /// Failed, with the reason.
     Failed(Cause),
     /// The result of a dry run.
-    WouldJoin(WouldJoin),
+    WouldJoin(JoinPreview),
 }
 
 /// The effect that a join would have.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WouldJoin {
+pub struct JoinPreview {
     /// The members of the cluster to join.
     pub members: Vec<NodeName>,
     /// The members of the cluster to leave.
@@ -157,14 +156,14 @@ pub struct WouldJoin {
 
 /// The reason for wiping the local data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wipe {
+pub enum WipeReason {
     /// This node joins the cluster of that node.
     Join(NodeName),
     /// This node leaves its cluster by command.
     Leave,
     /// Another member has removed this node. To be logged as a warning.
     ForcedOut {
-        /// The node that reported it.
+        /// The node that reported the removal.
         by: NodeName,
     },
 }
@@ -172,49 +171,49 @@ pub enum Wipe {
 /// A change in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A member serves: its control link is up.
+    /// A member is running: its control link is up.
     Up {
-        /// Its identity.
+        /// The identity of the member.
         id: NodeId,
-        /// Its name.
+        /// The name of the member.
         name: NodeName,
-        /// The incarnation of its process.
+        /// The incarnation of the member's process.
         incarnation: Incarnation,
     },
-    /// A member does not serve.
+    /// A member has stopped or cannot be reached.
     Down {
-        /// Its identity.
+        /// The identity of the member.
         id: NodeId,
-        /// Its name.
+        /// The name of the member.
         name: NodeName,
-        /// The reason for counting it as down.
+        /// The reason for counting the member as down.
         how: DownReason,
     },
     /// A node has become a member.
     Joined {
-        /// Its identity.
+        /// The identity of the new member.
         id: NodeId,
-        /// Its name.
+        /// The name of the new member.
         name: NodeName,
     },
     /// A node is no longer a member. To be logged as a warning unless `by_command`.
     Left {
-        /// Its identity.
+        /// The identity of the former member.
         id: NodeId,
-        /// Its name.
+        /// The name of the former member.
         name: NodeName,
-        /// The new state of its record.
+        /// The new state of the node's member record.
         how: crate::member::State,
-        /// Whether a command on this node removed it.
+        /// Whether a command on this node removed the member.
         by_command: bool,
     },
     /// A member continues under another name.
     Renamed {
-        /// Its identity.
+        /// The identity of the renamed member.
         id: NodeId,
-        /// Its former name.
+        /// The former name of the member.
         was: NodeName,
-        /// Its current name.
+        /// The current name of the member.
         name: NodeName,
     },
     /// These members are silent although nothing indicates that they stopped: the network may be partitioned. Raises
@@ -225,11 +224,11 @@ pub enum Event {
         /// Whether the sides have merged.
         together: bool,
     },
-    /// A connection to that member has failed, for another reason than the last time.
+    /// A connection to that member has failed, for a different reason than the previous attempt.
     Unreachable {
         /// The name that was dialled.
         name: NodeName,
-        /// The reason.
+        /// The reason why the connection failed.
         cause: Cause,
     },
     /// Nothing has arrived on the link to that node for a while. Layers with other connections to it may check whether
@@ -239,9 +238,9 @@ pub enum Event {
     Identity,
     /// The copy of a table differs from its owner's and is fetched again.
     Repair {
-        /// The owner.
+        /// The node that owns the table.
         node: NodeId,
-        /// The table.
+        /// The table that is fetched again.
         table: TableId,
     },
     /// A peer was authenticated by a cookie other than this node's first one: a change of the cookie is in progress.
@@ -251,13 +250,13 @@ pub enum Event {
     ClocksApart {
         /// The name of the member.
         name: NodeName,
-        /// Milliseconds by which its clock is ahead of this node's.
+        /// Milliseconds by which the member's clock is ahead of this node's.
         ahead: i64,
     },
     /// An earlier incarnation of a member still runs beside the later one, and is refused: two processes use the same
     /// identity.
     DuplicateNode(NodeName),
-    /// That node accepts connections from this one and closes each before it sends a frame. It does so if a later
+    /// That node accepts connections from this node, but closes each before it sends a frame. It does so if a later
     /// incarnation of this node exists. Reported once while it lasts.
     RejectedBy(NodeName),
 }
@@ -265,14 +264,14 @@ pub enum Event {
 /// The reason for counting a member as down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DownReason {
-    /// It announced that it stops.
+    /// The member has announced its stop.
     Stopped,
-    /// Its host refuses connections.
+    /// The member's host refuses connections.
     Refused,
-    /// Nothing arrives from it.
+    /// Nothing arrives from the member.
     Silent,
-    /// Its process has restarted.
+    /// The member's process has restarted.
     Restarted,
-    /// It is no longer a member.
+    /// The node is no longer a member.
     Left,
 }

@@ -9,7 +9,7 @@ pub struct NodeId(pub [u8; 16]);
 
 impl NodeId {
     /// The first eight bytes as a number, to break ties between stamps.
-    pub(crate) fn short(self) -> u64 {
+    pub(crate) fn prefix_u64(self) -> u64 {
         let mut head = [0; 8];
         head.copy_from_slice(&self.0[..8]);
         u64::from_be_bytes(head)
@@ -48,39 +48,41 @@ pub struct ClusterId {
     pub id: NodeId,
 }
 
-/// The precedence of a cluster that meets another one: one stays, and the nodes of the other one join it.
+/// The precedence of a cluster that meets another cluster. The nodes of the losing cluster join the winning cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rank {
-    /// The facts about the cluster that change.
-    pub standing: Standing,
-    /// The older cluster has precedence.
+    /// The properties of the cluster that can change while it runs.
+    pub standing: RankFactors,
+    /// The identity and creation time of the cluster. The older cluster has precedence.
     pub cluster: ClusterId,
 }
 
 /// The part of a [`Rank`] that changes while a cluster runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Standing {
+pub struct RankFactors {
     /// The node is alone, and discovery must not join others to it: it has left its cluster, or waits for a join.
     pub stays_out: bool,
     /// The cluster has neither a second member nor data. It loses to any cluster that has either.
     pub is_blank: bool,
-    /// Milliseconds by which the cluster was born after [`ClusterId::born_at`], by the clock of this host.
+    /// Correction of [`ClusterId::born_at`] in milliseconds: the cluster was created this much later by the clock of this
+    /// host.
     pub birth_shift: i64,
 }
 
-/// Shifts of a birth up to this size are errors of measurement, in milliseconds. All nodes ignore them, and so rank the
-/// clusters alike.
+/// Corrections of a cluster's creation time up to this number of milliseconds are measurement errors. All nodes ignore them,
+/// and so rank the clusters alike.
 const BIRTH_SHIFT_IGNORED: u64 = 5_000;
 
 impl Rank {
-    /// Whether this cluster stays if it meets the other one.
+    /// Whether this cluster has precedence over the other cluster.
     pub fn precedes(self, other: Self) -> bool {
-        self.order() < other.order()
+        self.sort_key() < other.sort_key()
     }
 
     /// The key by which ranks are sorted.
-    pub(crate) fn order(self) -> (bool, i128, ClusterId) {
-        // Blank nodes have nothing to lose, and often start in the same moment: they use the order that is exact.
+    pub(crate) fn sort_key(self) -> (bool, i128, ClusterId) {
+        // Nodes without data have nothing to lose, and often start at the same moment, so they use the exact, uncorrected
+        // order.
         let shift = if self.standing.is_blank { 0 } else { self.standing.birth_shift };
         (self.standing.is_blank, i128::from(self.cluster.born_at) + i128::from(shift), self.cluster)
     }
@@ -93,7 +95,7 @@ impl Rank {
 }
 
 impl ClusterId {
-    /// The [`Standing::birth_shift`] of this cluster if it has that age.
+    /// The [`RankFactors::birth_shift`] of this cluster, given its real age in milliseconds.
     pub(crate) fn birth_shift(self, age: u64, now_unix: u64) -> i64 {
         let shift = i128::from(now_unix) - i128::from(age) - i128::from(self.born_at);
         i64::try_from(shift).ok().filter(|shift| shift.unsigned_abs() > BIRTH_SHIFT_IGNORED).unwrap_or(0)

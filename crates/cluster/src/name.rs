@@ -55,7 +55,7 @@ impl NodeName {
     }
 
     /// Parses the argument of a command: a full name is taken as it is, a short one gets the local host.
-    pub fn complete(argument: &str, local: &NodeName) -> Result<Self, NameError> {
+    pub fn parse_with_default_host(argument: &str, local: &NodeName) -> Result<Self, NameError> {
         match argument.split('@').collect::<Vec<_>>()[..] {
             [name, host] if !name.is_empty() && !host.is_empty() => Self::parse(argument),
             _ => Self::parse(&format!("{}@{}", argument.split('@').next().unwrap_or_default(), local.host())),
@@ -178,9 +178,12 @@ mod tests {
             ("emqx1@", "emqx1@10.0.0.5"),
             ("emqx@s1.emqx.io", "emqx@s1.emqx.io"),
         ] {
-            assert_eq!(NodeName::complete(argument, &local).expect("completes").as_str(), full);
+            assert_eq!(
+                NodeName::parse_with_default_host(argument, &local).expect("completes").as_str(),
+                full
+            );
         }
-        assert!(NodeName::complete("@x", &local).is_err());
+        assert!(NodeName::parse_with_default_host("@x", &local).is_err());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The state machine of a node: members, links, owned tables, replicated maps and requests.
 //!
-//! Each public method that takes an input ends in [`Node::finish`], which sends pending frames to peers and persists
+//! Each public method that takes an input ends in [`Node::finish_input`], which sends pending frames to peers and persists
 //! changed state. The driver calls [`Node::expire`] when the time of [`Node::wake_at`] has come.
 
 mod admission;
@@ -19,9 +19,9 @@ mod partition;
 mod peer;
 mod phase;
 mod repairs;
+mod replaced_member;
 mod request;
 mod state;
-mod vacancy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,25 +30,25 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::effects::{
-    Command, CommandId, DialId, DownReason, Effects, Event, LinkId, MapId, Outcome, TableId, Wipe,
+    Command, CommandId, DialId, DownReason, Effects, Event, LinkId, MapId, Outcome, TableId, WipeReason,
 };
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::member::swim::Swim;
 use crate::member::{Member, State};
 use crate::name::NodeName;
 use crate::now::{Now, earlier};
-use crate::replica::{Clock, Origin, SKEW_MAX, Stamp, merge, put_entry};
-use crate::table::Owner;
+use crate::replica::{HybridClock, Origin, SKEW_MAX, Stamp, merge, put_entry};
+use crate::table::OwnedTables;
 use crate::{Cause, Digest};
 
 use join::JoinMode;
-use links::Dial;
+use links::DialState;
 pub use links::{LinkState, MemberLink};
 use peer::Peer;
-use phase::{AfterWipe, Phase};
+use phase::{AfterWipe, MembershipPhase};
 use state::LocalState;
-pub use state::Vacancy;
-pub use state::{Discovery, StartError};
+pub use state::ReplacedMember;
+pub use state::{DiscoveryMode, StartError};
 
 /// Interval of the periodic checks (silent peers, heartbeats), in milliseconds.
 const TICK: u64 = 200;
@@ -75,7 +75,7 @@ pub struct Setup {
     pub seed: [u8; 32],
     /// The owned tables.
     pub tables: Vec<TableId>,
-    /// The replicated maps. The consumer reports the stamps of the records it already holds by [`Node::loaded`].
+    /// The replicated maps. The consumer reports the stamps of the records it already holds by [`Node::observe_stamp`].
     pub maps: Vec<MapId>,
     /// Time after which a stopped member is removed from the list; `None`: never.
     pub autoclean: Option<Duration>,
@@ -95,33 +95,33 @@ impl Setup {
 /// The identity of a node as handshakes show it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Its identity.
+    /// The unique id of the node.
     pub id: NodeId,
-    /// Its name.
+    /// The name of the node.
     pub name: NodeName,
-    /// The incarnation of its process.
+    /// The incarnation of the node's process.
     pub incarnation: Incarnation,
-    /// The cluster it belongs to.
+    /// The cluster that the node belongs to.
     pub cluster: ClusterId,
 }
 
 /// The members as seen by this node, names sorted by bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Status {
-    /// Members that serve, including this node.
+    /// The running members, including this node.
     pub running: Vec<NodeName>,
-    /// Members that do not serve.
+    /// The members that are stopped or unreachable.
     pub stopped: Vec<NodeName>,
 }
 
 /// The digest of one owned table of one node, as held on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableDigest {
-    /// The owner.
+    /// The node that owns the table.
     pub node: NodeName,
-    /// The table.
+    /// The id of the table.
     pub table: TableId,
-    /// Its digest.
+    /// The digest of the table's entries.
     pub digest: Digest,
 }
 
@@ -132,22 +132,22 @@ pub struct Node {
     autoheal: bool,
     now: Now,
     rng: StdRng,
-    clock: Clock,
+    clock: HybridClock,
     peers: BTreeMap<NodeId, Peer>,
     links: BTreeMap<LinkId, NodeId>,
-    dials: BTreeMap<NodeName, Dial>,
+    dials: BTreeMap<NodeName, DialState>,
     dial_serial: u64,
     swim: Swim,
     swim_out: Vec<(NodeId, Vec<u8>)>,
-    owner: Owner,
+    owner: OwnedTables,
     tables: Vec<TableId>,
     /// The replicated maps. The value is the key after which the next purge of old tombstones continues.
     maps: BTreeMap<MapId, Option<Vec<u8>>>,
-    repairs: repairs::Repairs,
-    phase: Phase,
+    repairs: repairs::MapRepairs,
+    phase: MembershipPhase,
     /// Nodes that may join, by name, and the time at which each grant expires.
     join_grants: BTreeMap<NodeName, u64>,
-    /// Joiners whose name belongs to a member that may have died.
+    /// Joining nodes whose name belongs to a member that may have died.
     name_conflicts: BTreeMap<NodeId, admission::NameConflict>,
     /// Names of nodes of this cluster that discovery has found, and the time until which this node dials them.
     discovered: BTreeMap<NodeName, u64>,
@@ -159,10 +159,10 @@ pub struct Node {
     started_at: u64,
     /// Time at which this process created a cluster of its own; `None` if it already existed.
     cluster_created_at: Option<u64>,
-    /// Time up to which the running time in `local` is counted.
+    /// The time up to which the cluster's running time in `local` has been counted.
     ran_counted_at: u64,
     ran_for_persisted: u64,
-    /// Whether the consumer holds data that a join would delete.
+    /// Whether the layers above this crate hold data that a join would delete.
     has_data: bool,
     tick_at: u64,
     digests_at: u64,
@@ -190,12 +190,12 @@ impl Node {
     /// is configured. No effect was emitted.
     pub fn new(setup: Setup, now: Now, fx: &mut dyn Effects) -> Result<Self, StartError> {
         let mut rng = StdRng::from_seed(setup.seed);
-        let (mut clock, is_new) = (Clock::default(), setup.state.is_none());
+        let (mut clock, is_new) = (HybridClock::default(), setup.state.is_none());
         let mut local = match setup.state.as_deref() {
             None => LocalState::new(setup.name.clone(), 0, &mut rng, now),
             Some(state) => {
                 let local = LocalState::decode(state).ok_or(StartError::Unreadable)?;
-                naming::under_configured_name(local.at_start(now.unix), &setup, &mut rng, now)?
+                naming::apply_configured_name(local.at_start(now.unix), &setup, &mut rng, now)?
             }
         };
         for member in local.members.all() {
@@ -205,7 +205,7 @@ impl Node {
         naming::claim_name(&mut local, &mut clock, now);
         let mut this = Self {
             swim: Swim::new(local.id, local.incarnation, StdRng::from_seed(rng.random())),
-            owner: Owner::new(local.incarnation, &setup.tables),
+            owner: OwnedTables::new(local.incarnation, &setup.tables),
             local,
             autoclean: setup.autoclean.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX).max(1)),
             autoheal: setup.autoheal,
@@ -219,7 +219,7 @@ impl Node {
             swim_out: Vec::new(),
             tables: setup.tables,
             maps: setup.maps.into_iter().map(|map| (map, None)).collect(),
-            phase: Phase::Stable,
+            phase: MembershipPhase::Stable,
             join_grants: BTreeMap::new(),
             name_conflicts: BTreeMap::new(),
             discovered: BTreeMap::new(),
@@ -247,9 +247,9 @@ impl Node {
         this.autoclean_at = now.at + this.autoclean.unwrap_or(0) / 4;
         if has_left {
             // The process ended after it had announced its leave and before its data was wiped.
-            this.wipe(Wipe::Leave, AfterWipe::Alone(None), fx);
+            this.wipe(WipeReason::Leave, AfterWipe::Alone(None), fx);
         }
-        this.finish(fx);
+        this.finish_input(fx);
         Ok(this)
     }
 
@@ -263,7 +263,7 @@ impl Node {
         }
     }
 
-    /// The names of the members that serve and of those that do not.
+    /// The names of the running members and of the stopped members.
     pub fn status(&self) -> Status {
         let mut status = Status::default();
         for member in self.local.members.members() {
@@ -275,7 +275,7 @@ impl Node {
         status
     }
 
-    /// All members including this node, sorted by identity, and whether each serves.
+    /// All members including this node, sorted by identity, and whether each is running.
     pub fn members(&self) -> impl Iterator<Item = (&Member, bool)> {
         self.local.members.members().map(|member| (member, self.is_running(member.id)))
     }
@@ -295,7 +295,7 @@ impl Node {
         self.local.members.find(id).filter(|m| m.state == State::Member)
     }
 
-    /// Whether that member serves, as far as this node knows. This node itself always does.
+    /// Whether that member is running, as far as this node knows. Always true for this node itself.
     pub fn is_running(&self, id: NodeId) -> bool {
         id == self.local.id || self.peers.get(&id).is_some_and(|peer| peer.running)
     }
@@ -308,14 +308,14 @@ impl Node {
 
     /// Running members whose clocks and this node's differ by more than [`crate::replica::SKEW_MAX`], with the milliseconds by
     /// which each is ahead.
-    pub fn clocks_apart(&self) -> impl Iterator<Item = (&NodeName, i64)> {
+    pub fn peers_with_clock_skew(&self) -> impl Iterator<Item = (&NodeName, i64)> {
         let is_apart =
             |peer: &&Peer| peer.running && peer.clock_ahead.unsigned_abs() > crate::replica::SKEW_MAX;
         self.peers.values().filter(is_apart).map(|peer| (&peer.name, peer.clock_ahead))
     }
 
     /// Whether automatic discovery may join this node to a cluster.
-    pub fn discovery(&self) -> Discovery {
+    pub fn discovery(&self) -> DiscoveryMode {
         self.local.discovery
     }
 
@@ -344,9 +344,9 @@ impl Node {
         self.local.members.digest()
     }
 
-    /// The cluster's time in milliseconds since 1970: the median clock of the serving nodes, or the earlier of two. One
+    /// The cluster's time in milliseconds since 1970: the median clock of the running nodes, or the earlier of two. One
     /// wrong clock therefore expires nothing too early.
-    pub fn common_time(&self, now: Now) -> u64 {
+    pub fn cluster_time(&self, now: Now) -> u64 {
         let peers = self.peers.values().filter(|peer| peer.running);
         let mut clocks: Vec<u64> =
             peers.map(|peer| now.unix.saturating_add_signed(peer.clock_ahead)).collect();
@@ -361,14 +361,14 @@ impl Node {
     }
 
     /// Reports the stamp of a record that the consumer already holds. To be called at start, before any other input.
-    pub fn loaded(&mut self, stamp: Stamp) {
+    pub fn observe_stamp(&mut self, stamp: Stamp) {
         self.clock.observe(stamp, self.now);
     }
 
     /// Reports that an entry of an owned table has changed from `was` to `is`; `None` means no entry. To be called
     /// immediately after each change. The change is sent with the next input, so [`Self::wake_at`] is now.
-    pub fn changed(&mut self, table: TableId, key: &[u8], was: Option<&[u8]>, is: Option<&[u8]>) {
-        self.owner.changed(table, key, was, is, !self.peers.is_empty());
+    pub fn record_table_change(&mut self, table: TableId, key: &[u8], was: Option<&[u8]>, is: Option<&[u8]>) {
+        self.owner.record_change(table, key, was, is, !self.peers.is_empty());
         self.flush_due |= !self.links.is_empty();
     }
 
@@ -377,7 +377,7 @@ impl Node {
         self.owner.sequence()
     }
 
-    /// Gives up the memory that a peak of changes has left.
+    /// Frees unused memory after a peak of table changes.
     pub fn shrink(&mut self) {
         self.owner.shrink(self.peers.values().map(|peer| &peer.feed));
     }
@@ -389,7 +389,14 @@ impl Node {
 
     /// Writes (or with `None` removes) a record of a replicated map on all nodes. It is applied through
     /// [`crate::Records::apply`] and sent with the next input.
-    pub fn write(&mut self, map: MapId, key: &[u8], value: Option<&[u8]>, now: Now, fx: &mut dyn Effects) {
+    pub fn write_map_record(
+        &mut self,
+        map: MapId,
+        key: &[u8],
+        value: Option<&[u8]>,
+        now: Now,
+        fx: &mut dyn Effects,
+    ) {
         self.now = now;
         let Some(records) = fx.records(map) else { return };
         let stamp = self.clock.tick(self.local.id, records.stamp(key), now);
@@ -404,7 +411,7 @@ impl Node {
 
     /// Reports a record of a replicated map that the consumer has written itself, with a stamp newer than that of the
     /// previous value. It is sent with the next input. Meant for records that must be visible before this machine runs.
-    pub fn written(&mut self, map: MapId, key: &[u8], stamp: Stamp, fx: &mut dyn Effects) {
+    pub fn announce_map_record(&mut self, map: MapId, key: &[u8], stamp: Stamp, fx: &mut dyn Effects) {
         self.clock.observe(stamp, self.now);
         let Some(records) = fx.records(map) else { return };
         let mut body = std::mem::take(&mut self.scratch);
@@ -436,28 +443,28 @@ impl Node {
             Command::Leave => self.leave(id, fx),
             Command::ForceLeave(name) => self.force_leave(id, &name, fx),
             Command::Heal => {
-                self.heal();
+                self.heal_partition();
                 fx.reply(id, Outcome::Done);
             }
             Command::DiscoveryOn | Command::DiscoveryOff => {
                 let is_on = command == Command::DiscoveryOn;
-                self.local.discovery = if is_on { Discovery::On } else { Discovery::Off };
+                self.local.discovery = if is_on { DiscoveryMode::On } else { DiscoveryMode::Off };
                 self.persist_due = true;
                 fx.reply(id, Outcome::Done);
             }
         }
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     /// Announces to the peers that the process is about to stop. Later inputs are ignored.
     pub fn stop(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         self.send_to_members(frame::STOPPING, &[]);
-        // The running time has grown.
+        // Persist the state, because the cluster's running time has grown.
         self.persist_due = true;
-        self.finish(fx);
+        self.finish_input(fx);
         self.is_stopping = true;
-        self.close_all(fx);
+        self.close_all_links(fx);
     }
 
     /// Runs the timers. To be called when [`Self::wake_at`] has come.
@@ -472,22 +479,22 @@ impl Node {
         self.expire_membership_changes(fx);
         if self.tick_at <= now.at {
             self.tick_at = now.at + TICK;
-            self.end_silent_peers(fx);
+            self.mark_silent_peers_down(fx);
             self.close_dead_links(fx);
             self.close_idle_links(fx);
             self.send_heartbeats();
         }
         if self.digests_at <= now.at {
             self.digests_at = now.at + DIGEST_INTERVAL;
-            self.count_age(fx);
+            self.update_cluster_age(fx);
             self.send_digests(fx);
-            self.purge(fx);
+            self.purge_tombstones(fx);
         }
         if self.autoclean.is_some() && self.autoclean_at <= now.at {
             self.remove_absent_members(fx);
         }
         self.topology_changed = true;
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     /// The time at which [`Self::expire`] is to be called, by the clock of [`Now::at`].
@@ -498,7 +505,7 @@ impl Node {
         if self.flush_due {
             return Some(self.now.at);
         }
-        // Also without peers: the same timer purges old tombstones.
+        // The digest timer runs even without peers, because it also purges old tombstones.
         let mut wake = earlier(self.dials_wake_at(), Some(self.digests_at));
         if !self.peers.is_empty() {
             wake = earlier(wake, Some(self.tick_at));
@@ -516,7 +523,7 @@ impl Node {
     }
 
     /// Ends every input: acts on the changes and sends what is queued.
-    fn finish(&mut self, fx: &mut dyn Effects) {
+    fn finish_input(&mut self, fx: &mut dyn Effects) {
         if self.is_stopping {
             return;
         }
@@ -540,8 +547,8 @@ impl Node {
     fn persist(&mut self, fx: &mut dyn Effects) {
         if self.persist_due {
             self.persist_due = false;
-            self.ran_for_persisted = self.ran_for(self.now);
-            self.set_ran_for(self.ran_for_persisted);
+            self.ran_for_persisted = self.cluster_running_time(self.now);
+            self.set_cluster_running_time(self.ran_for_persisted);
             fx.persist(&self.local.encode());
         }
     }
@@ -563,7 +570,7 @@ impl Node {
         }
     }
 
-    fn epoch(&mut self) -> u64 {
+    fn new_lane_epoch(&mut self) -> u64 {
         self.rng.random::<u64>() | 1
     }
 
@@ -573,7 +580,7 @@ impl Node {
         peer.lane.push(kind, body).map_err(|_| Cause::NoCapacity)
     }
 
-    /// Sends a frame to each member that serves.
+    /// Sends a frame to each running member.
     fn send_to_members(&mut self, kind: u8, body: &[u8]) {
         let running: Vec<_> = self.peers.iter().filter(|(_, peer)| peer.running).map(|(id, _)| *id).collect();
         for id in running {
@@ -582,7 +589,7 @@ impl Node {
         }
     }
 
-    /// Whether that peer is a member of this cluster and knows it.
+    /// Whether that peer is a member of this cluster, and itself reports this cluster as its own.
     fn is_cluster_peer(&self, id: NodeId) -> bool {
         self.local.members.is_member(id)
             && self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster)
@@ -609,5 +616,5 @@ mod tests_rejoin;
 #[path = "node/tests_repair.rs"]
 mod tests_repair;
 #[cfg(test)]
-#[path = "node/tests_vacancy.rs"]
-mod tests_vacancy;
+#[path = "node/tests_replaced_member.rs"]
+mod tests_replaced_member;

@@ -38,7 +38,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Reads the encodings above. Malformed input yields `None`.
+/// Reads the fields, varints and byte strings of control messages. Malformed input yields `None`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reader<'a>(pub &'a [u8]);
 

@@ -1,14 +1,16 @@
-//! The values that operators have set for the whole cluster, and the file in which a node keeps them for its next start (ADR 0047).
+//! The settings that operators have set for the whole cluster, and the file in which a node keeps them for its next start
+//! (ADR 0047).
 
 use std::collections::BTreeMap;
 
-use crate::groups::declared;
-use crate::overrides::{SECRET_FILE, key_of};
+use crate::groups::find_declaration;
+use crate::overrides::{SECRET_FILE, key_for_variable};
 use crate::secrets::is_secret;
 use crate::table::{Kind, split_words};
 use crate::{lines, suggest, value};
 
-/// Values by key. An empty one hides the line of the files. With the key `OBJECT.*` it hides all lines of that [`object_of`].
+/// Cluster-wide values by key. An empty value unsets the key in the files; for `OBJECT.*`, all keys with that
+/// [`object_prefix`].
 pub type ClusterValues = BTreeMap<String, String>;
 
 /// Name of the file in the data directory.
@@ -19,20 +21,20 @@ const HEAD: &str = "## Format 1. The node overwrites this file: change its value
 const KEY_BYTES_MAX: usize = 200;
 const VALUE_BYTES_MAX: usize = 8_192;
 
-/// Returns the text of the file.
-pub fn text(values: &ClusterValues) -> String {
+/// Formats the cluster values as the content of [`FILE`].
+pub fn format_file(values: &ClusterValues) -> String {
     values.iter().fold(HEAD.to_owned(), |text, (key, value)| text + key + " = " + value + "\n")
 }
 
-/// Leaves out the keys of later releases, so that a node starts after a downgrade.
+/// Parses [`FILE`]. Unknown keys, such as those of later releases, are skipped, so that a node starts after a downgrade.
 pub(crate) fn parse(text: &str) -> ClusterValues {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-    pairs.filter(|(key, _)| declared(key).is_some() || removed_object(key).is_some()).collect()
+    pairs.filter(|(key, _)| find_declaration(key).is_some() || removed_object(key).is_some()).collect()
 }
 
-/// Returns the beginning of a key that names a listener, a zone, a bridge or a hook server.
-pub fn object_of(key: &str) -> Option<&str> {
+/// Returns the prefix of a key that names its listener, zone, bridge or hook server.
+pub fn object_prefix(key: &str) -> Option<&str> {
     let words: Vec<&str> = split_words(key).collect();
     let own = match words[..] {
         ["zone", _, ..] => &words[..2],
@@ -42,13 +44,13 @@ pub fn object_of(key: &str) -> Option<&str> {
     key.get(..own.join(".").len())
 }
 
-/// Returns the object of the key `OBJECT.*`.
+/// Returns `OBJECT` if the key has the form `OBJECT.*`, which removes a whole listener, zone, bridge or hook server.
 pub fn removed_object(key: &str) -> Option<&str> {
-    object_of(key).filter(|object| key.strip_suffix(".*") == Some(object))
+    object_prefix(key).filter(|object| key.strip_suffix(".*") == Some(object))
 }
 
-/// True for the identity of a node, its way to its peers and the places where it writes. The cluster has no values for them: a wrong
-/// one could not be taken back.
+/// Returns whether a key sets a node's identity, its connection to peers, or a path that it writes to. Such keys cannot be
+/// set cluster-wide, because a wrong value could not be undone.
 pub fn is_per_node(key: &str) -> bool {
     const STARTS: [&str; 7] =
         ["node.name", "node.cookie", "node.dist_", "node.ssl_dist", "cluster.", "plugins.", "modules."];
@@ -61,9 +63,9 @@ pub fn is_per_node(key: &str) -> bool {
     is_written || (STARTS.iter().any(|start| key.starts_with(start)) && !OF_ALL.contains(&key))
 }
 
-/// Returns the path in a value, if the node would open it.
+/// Returns the file path in a setting's value, if the node would open that file.
 pub fn path_in<'a>(key: &str, value: &'a str) -> Option<&'a str> {
-    let (_, row) = declared(key).filter(|_| !value.is_empty())?;
+    let (_, row) = find_declaration(key).filter(|_| !value.is_empty())?;
     let is_path = match row.kind {
         Kind::File => true,
         Kind::Listen => value.starts_with('/'),
@@ -72,23 +74,25 @@ pub fn path_in<'a>(key: &str, value: &'a str) -> Option<&'a str> {
     value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key)).or(is_path.then_some(value))
 }
 
-/// Returns a typed value as a file would have it. Nobody has to remember whether a switch takes `on` or `true`.
+/// Returns a value that a user entered in the form that the files use. `on`/`true` and `off`/`false` are interchangeable.
 pub fn normalized<'a>(key: &str, typed: &'a str) -> &'a str {
     const SYNONYMS: [(&str, &str); 4] = [("on", "true"), ("off", "false"), ("true", "on"), ("false", "off")];
     let typed = typed.trim();
-    let fits = |text| declared(key).is_some_and(|(_, row)| value::check(row.kind, text).is_ok());
+    let fits = |text| find_declaration(key).is_some_and(|(_, row)| value::check(row.kind, text).is_ok());
     let synonym = SYNONYMS.into_iter().find(|&(word, other)| word == typed && !fits(word) && fits(other));
     synonym.map_or(typed, |(_, other)| other)
 }
 
-/// Checks one value by itself.
+/// Checks one cluster-wide value, independently of other settings.
 ///
 /// # Errors
-/// The reason why the cluster cannot have it. The text has no secret.
+/// The reason why the value cannot be set for the cluster. The message contains no secret.
 pub fn check(key: &str, value: &str) -> Result<(), String> {
     let object = removed_object(key).filter(|_| value.is_empty());
-    // The text may be a whole line with its secret, so the message does not quote it.
-    if !is_key(object.unwrap_or(key)) || (object.is_none() && key.contains(':') && declared(key).is_none()) {
+    // A malformed key may be a whole line that includes a secret, so the message does not quote it.
+    if !is_key(object.unwrap_or(key))
+        || (object.is_none() && key.contains(':') && find_declaration(key).is_none())
+    {
         return Err(
             "a key consists of words with dots between them, such as zone.external.max_inflight".into()
         );
@@ -96,7 +100,7 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
     if object.is_some() {
         return Ok(());
     }
-    let (_, row) = declared(key).ok_or_else(|| unknown(key))?;
+    let (_, row) = find_declaration(key).ok_or_else(|| unknown_key_message(key))?;
     let why = if is_per_node(key) {
         "each node has its own value: set it in the files or the environment of the node".to_owned()
     } else if value.len() > VALUE_BYTES_MAX || value.contains(char::is_control) || value.trim() != value {
@@ -108,7 +112,7 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
     } else if !lines::references(value).is_empty() {
         "$(key) works only in files".to_owned()
     } else if let Err(why) = value::check(row.kind, value) {
-        crate::secrets::hide_in(&why, key, value) + value::remedy(value)
+        crate::secrets::hide_secrets_in_message(&why, key, value) + value::syntax_advice(value)
     } else {
         return Ok(());
     };
@@ -117,11 +121,11 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
 
 /// True if a text has the form of a key.
 pub fn is_key(text: &str) -> bool {
-    text.len() <= KEY_BYTES_MAX && split_words(text).all(lines::legal_word)
+    text.len() <= KEY_BYTES_MAX && split_words(text).all(lines::is_valid_key_word)
 }
 
 /// Returns the message for a key that does not exist.
-pub fn unknown(key: &str) -> String {
-    let plain = key_of(key).unwrap_or_else(|| key.to_lowercase());
+pub fn unknown_key_message(key: &str) -> String {
+    let plain = key_for_variable(key).unwrap_or_else(|| key.to_lowercase());
     format!("there is no setting {key}{}", suggest::hint(&plain, str::to_owned))
 }

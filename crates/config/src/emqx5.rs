@@ -3,12 +3,12 @@
 mod access;
 mod hocon;
 
-use crate::groups::declared;
+use crate::groups::find_declaration;
 
-pub use access::UnappliedAccess;
+pub use access::UnappliedAccessSetting;
 
-/// Keys of EMQX 5 and the keys of 4.x with the same meaning. `*` stands for one word that the user has chosen, the same on both sides.
-/// The first match counts.
+/// Keys of EMQX 5 and the equivalent keys of 4.x. `*` stands for one user-chosen word, the same on both sides. The first
+/// match wins.
 const KEYS: &[(&str, &str)] = &[
     ("cluster.discovery_strategy", "cluster.discovery"),
     ("cluster.dns.record_type", "cluster.dns.type"),
@@ -60,8 +60,8 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 /// Returns the key of 4.x with the meaning of a key of EMQX 5.
-pub(crate) fn name_in_4(key: &str) -> Option<String> {
-    // Elements of a list have a number, such as `authentication.1.backend`.
+pub(crate) fn emqx4_key_for(key: &str) -> Option<String> {
+    // Keys of list elements contain an index, such as `authentication.1.backend`.
     let key = if key.starts_with("authentication.") { "authentication" } else { key };
     let key = if key.starts_with("authorization.sources.") { "authorization.sources" } else { key };
     let words: Vec<&str> = key.split('.').collect();
@@ -76,13 +76,13 @@ pub(crate) fn name_in_4(key: &str) -> Option<String> {
             theirs.iter().zip(&words).filter(|(theirs, _)| **theirs == "*").map(|(_, word)| *word);
         let ours = ours.split('.').map(|word| if word == "*" { chosen.next().unwrap_or(word) } else { word });
         let ours = ours.collect::<Vec<_>>().join(".");
-        declared(&ours).is_some().then_some(ours)
+        find_declaration(&ours).is_some().then_some(ours)
     })
 }
 
-/// Returns advice if the key of 4.x takes other values than its counterpart. `authentication.1.enable = true` is no reason to set
-/// `allow_anonymous = true`.
-pub(crate) fn other_values(key_in_4: &str) -> Option<String> {
+/// Returns advice if the 4.x key takes different values than its EMQX 5 equivalent. For example, `authentication.1.enable =
+/// true` must not become `allow_anonymous = true`.
+pub(crate) fn different_values_advice(key_in_4: &str) -> Option<String> {
     const ENDS: [&str; 4] = ["acl_file", "log.to", "_policy", "keepalive_backoff"];
     if key_in_4 == "allow_anonymous" {
         return Some(
@@ -96,7 +96,7 @@ pub(crate) fn other_values(key_in_4: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::foreign_file::first_block;
+    use crate::foreign_file::first_hocon_block_line;
 
     #[test]
     fn every_key_has_a_declared_counterpart() {
@@ -119,7 +119,7 @@ mod tests {
                     last.unwrap_or_else(|| (*theirs).to_owned()).replacen('*', "tcp", 1).replace('*', "a")
                 }
             };
-            assert!(name_in_4(&example).is_some(), "{theirs} by {example}");
+            assert!(emqx4_key_for(&example).is_some(), "{theirs} by {example}");
         }
     }
 
@@ -137,7 +137,7 @@ mod tests {
             ("cluster.autohael", None),
         ];
         for (theirs, ours) in cases {
-            assert_eq!(name_in_4(theirs).as_deref(), ours, "{theirs}");
+            assert_eq!(emqx4_key_for(theirs).as_deref(), ours, "{theirs}");
         }
     }
 
@@ -152,10 +152,10 @@ mod tests {
             "a = [\n]",
             "\"a\" {",
         ] {
-            assert_eq!(first_block(text), Some(1 + usize::from(text.starts_with('#'))), "{text}");
+            assert_eq!(first_hocon_block_line(text), Some(1 + usize::from(text.starts_with('#'))), "{text}");
         }
         for text in ["a = 1", "## a {", "{{ template }}", "a = {\"b\": 1}", "a = $(b)", "include x", "}"] {
-            assert_eq!(first_block(text), None, "{text}");
+            assert_eq!(first_hocon_block_line(text), None, "{text}");
         }
     }
 }

@@ -10,15 +10,15 @@ pub struct Environment {
 
 impl Environment {
     /// Returns the variables of this process, except those that are not UTF-8: they cannot be settings.
-    pub fn of_process() -> Self {
-        Self::of(
+    pub fn from_process() -> Self {
+        Self::from_pairs(
             std::env::vars_os()
                 .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
         )
     }
 
     /// Returns an environment with these variables.
-    pub fn of<K: Into<String>, V: Into<String>>(variables: impl IntoIterator<Item = (K, V)>) -> Self {
+    pub fn from_pairs<K: Into<String>, V: Into<String>>(variables: impl IntoIterator<Item = (K, V)>) -> Self {
         Self { variables: variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect() }
     }
 
@@ -27,8 +27,8 @@ impl Environment {
         self.variables.get(name).map(String::as_str)
     }
 
-    /// Returns the names in a variable that holds a list with any separators.
-    pub fn names(&self, name: &str) -> impl Iterator<Item = String> {
+    /// Returns the names in a variable that holds a list. Any character except letters, digits and `_` separates them.
+    pub fn list_items(&self, name: &str) -> impl Iterator<Item = String> {
         let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '_';
         let names = self.variable(name).unwrap_or_default().split(is_separator);
         names.filter(|name| !name.is_empty()).map(str::to_owned)
@@ -50,7 +50,7 @@ impl Environment {
     }
 
     /// Returns the port of epmd if `WITH_EPMD` is not empty: peers are then found with epmd.
-    pub fn epmd(&self) -> Option<u16> {
+    pub fn epmd_port(&self) -> Option<u16> {
         let with = self.variable("WITH_EPMD").is_some_and(|value| !value.is_empty());
         let port = self.variable("ERL_EPMD_PORT").and_then(|text| text.parse().ok());
         with.then(|| port.unwrap_or(EPMD_PORT))

@@ -8,21 +8,21 @@ use std::fmt;
 /// An Erlang term.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Term {
-    /// `allow`, `'emqx@h'`.
+    /// An atom, such as `allow` or `'emqx@h'`.
     Atom(String),
-    /// `42`, `$a`. Numbers of more than 64 bits are refused.
+    /// An integer, such as `42` or `$a`. Numbers of more than 64 bits are refused.
     Integer(i64),
-    /// `0.75`.
+    /// A float, such as `0.75`.
     Float(f64),
-    /// `"text"`, in Erlang a list of characters.
+    /// A string, such as `"text"`. In Erlang it is a list of characters.
     Text(String),
-    /// `<<"text">>`, `<<1,2>>`.
+    /// A binary, such as `<<"text">>` or `<<1,2>>`.
     Binary(Vec<u8>),
-    /// `[a, b]`.
+    /// A list, such as `[a, b]`.
     List(Vec<Term>),
-    /// `{a, b}`.
+    /// A tuple, such as `{a, b}`.
     Tuple(Vec<Term>),
-    /// `#{a => b}`.
+    /// A map, such as `#{a => b}`.
     Map(Vec<(Term, Term)>),
 }
 
@@ -139,7 +139,7 @@ impl Parser {
             Some('[') => self.sequence('[', ']', depth).map(Term::List),
             Some('#') => self.map(depth),
             Some('<') => self.binary(),
-            Some('"') => self.texts(),
+            Some('"') => self.parse_adjacent_strings(),
             Some('\'') => self.quoted('\'').map(Term::Atom),
             Some('$') => self.character(),
             Some('+' | '-' | '0'..='9') => self.number(),
@@ -241,7 +241,7 @@ impl Parser {
     }
 
     /// Parses a string. Adjacent strings are joined.
-    fn texts(&mut self) -> Result<Term, TermError> {
+    fn parse_adjacent_strings(&mut self) -> Result<Term, TermError> {
         let mut text = self.quoted('"')?;
         self.skip_blanks();
         while self.peek() == Some('"') {
@@ -258,13 +258,13 @@ impl Parser {
             match self.next() {
                 None => return self.error(format!("a {quote} is not closed")),
                 Some(letter) if letter == quote => return Ok(text),
-                Some('\\') => text.push(self.escaped()?),
+                Some('\\') => text.push(self.parse_escape()?),
                 Some(letter) => text.push(letter),
             }
         }
     }
 
-    fn escaped(&mut self) -> Result<char, TermError> {
+    fn parse_escape(&mut self) -> Result<char, TermError> {
         let letter = match self.next() {
             None => return self.error("the text ends inside an escape"),
             Some('n') => '\n',
@@ -276,7 +276,7 @@ impl Parser {
             Some('e') => '\u{1b}',
             Some('f') => '\u{c}',
             Some('v') => '\u{b}',
-            Some('x') => return self.hexadecimal(),
+            Some('x') => return self.parse_hex_escape(),
             Some(digit @ '0'..='7') => {
                 let mut code = digit.to_digit(8).unwrap_or(0);
                 for _ in 0..2 {
@@ -291,7 +291,7 @@ impl Parser {
         Ok(letter)
     }
 
-    fn hexadecimal(&mut self) -> Result<char, TermError> {
+    fn parse_hex_escape(&mut self) -> Result<char, TermError> {
         let braces = self.peek() == Some('{');
         if braces {
             self.at += 1;
@@ -318,7 +318,7 @@ impl Parser {
     fn character(&mut self) -> Result<Term, TermError> {
         self.at += 1;
         let letter = match self.next() {
-            Some('\\') => self.escaped()?,
+            Some('\\') => self.parse_escape()?,
             Some(letter) => letter,
             None => return self.error("a character is missing behind $"),
         };

@@ -1,51 +1,52 @@
-//! Shipped values that let strangers in. Alarms, `check_conf`, `cluster doctor` and the answers to changes all read this one list (ADR 0073).
+//! Default (shipped) values that let unauthenticated clients or peers in. Alarms, `check_conf`, `cluster doctor` and the
+//! responses to setting changes all use this list (ADR 0073).
 
 use crate::settings::Settings;
 use crate::settings::gateways::Options;
 use crate::settings::listener::Listener;
-use crate::settings::zone::Anonymous;
+use crate::settings::zone::AnonymousPolicy;
 use crate::value::{ListenAddress, Secret};
 
 /// The cookie of the shipped configuration, which everybody knows.
 pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
 
-/// A way into the node that its operator has probably not chosen.
+/// A way to get into the node without real credentials, which its operator probably did not intend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exposure {
-    /// One word: the plugin that opens the way, or `cookie` or `internal_zone`.
+    /// The name of the plugin that causes the exposure, or `cookie` or `internal_zone`.
     pub name: &'static str,
-    /// A sentence with the remedy.
+    /// A message for the operator, which includes the remedy.
     pub text: String,
 }
 
 type Check = fn(&Settings) -> Option<String>;
 
 const CHECKS: [(&str, Check); 4] = [
-    ("cookie", cookie),
-    ("internal_zone", internal_zone),
-    ("emqx_auth_jwt", jwt_secret),
-    ("emqx_stomp", stomp_logins),
+    ("cookie", check_shipped_cookie),
+    ("internal_zone", check_internal_zone),
+    ("emqx_auth_jwt", check_jwt_secret),
+    ("emqx_stomp", check_stomp_logins),
 ];
 
 impl Exposure {
-    /// True if the plugin with this name can cause one.
-    pub fn is_possible_by(plugin: &str) -> bool {
+    /// Returns whether the plugin with this name can cause an exposure.
+    pub fn can_be_caused_by(plugin: &str) -> bool {
         CHECKS.iter().any(|(name, _)| *name == plugin)
     }
 }
 
 impl Settings {
-    /// Returns the ways in which strangers get into a node with these settings.
+    /// Returns the ways in which unauthenticated clients or peers can get into a node with these settings.
     pub fn exposures(&self) -> Vec<Exposure> {
         CHECKS.iter().filter_map(|(name, check)| Some(Exposure { name, text: check(self)? })).collect()
     }
 
     fn refuses_anonymous(&self) -> bool {
-        self.zones.values().any(|zone| zone.allow_anonymous != Anonymous::Allow)
+        self.zones.values().any(|zone| zone.allow_anonymous != AnonymousPolicy::Allow)
     }
 }
 
-fn cookie(settings: &Settings) -> Option<String> {
+fn check_shipped_cookie(settings: &Settings) -> Option<String> {
     let node = &settings.node;
     let is_shipped = |cookie: &Secret| cookie.reveal() == SHIPPED_COOKIE;
     let key = if is_shipped(&node.cookie) {
@@ -62,11 +63,11 @@ fn cookie(settings: &Settings) -> Option<String> {
     })
 }
 
-/// The shipped zone `internal` is meant for loopback.
-fn internal_zone(settings: &Settings) -> Option<String> {
+/// Reports a non-loopback listener that admits anonymous clients through the zone `internal`, which is meant for loopback.
+fn check_internal_zone(settings: &Settings) -> Option<String> {
     let is_open = |listener: &&Listener| {
         listener.zone.name == "internal"
-            && listener.zone.allow_anonymous == Anonymous::Allow
+            && listener.zone.allow_anonymous == AnonymousPolicy::Allow
             && matches!(listener.address, ListenAddress::Socket(at) if !at.ip().to_canonical().is_loopback())
     };
     let listener = settings.listeners.iter().find(is_open).filter(|_| settings.refuses_anonymous())?;
@@ -77,8 +78,8 @@ fn internal_zone(settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Beside a public key or a key set, the shipped secret is not used.
-fn jwt_secret(settings: &Settings) -> Option<String> {
+/// Reports the use of the shipped JWT secret. That secret is ignored if a public key or a key set is configured.
+fn check_jwt_secret(settings: &Settings) -> Option<String> {
     let is_set = |key| settings.values.entry(key).is_some();
     let is_open = settings.modules.plugins.is_on("emqx_auth_jwt")
         && settings.values.is_as_shipped("auth.jwt.secret")
@@ -87,7 +88,7 @@ fn jwt_secret(settings: &Settings) -> Option<String> {
     is_open.then(|| "auth.jwt.secret is the shipped one: everybody can sign tokens with it".to_owned())
 }
 
-fn stomp_logins(settings: &Settings) -> Option<String> {
+fn check_stomp_logins(settings: &Settings) -> Option<String> {
     let stomp = settings.gateways.iter().find_map(|gateway| match &gateway.options {
         Options::Stomp(stomp) => Some(stomp),
         _ => None,
@@ -132,7 +133,7 @@ mod tests {
             ("LISTENER__TCP__INTERNAL=11883", ""),
             ("LISTENER__TCP__INTERNAL=11883 ALLOW_ANONYMOUS=false", "internal_zone"),
         ] {
-            let mut environment = Environment::of([("EMQX_NODE__COOKIE", "own")]);
+            let mut environment = Environment::from_pairs([("EMQX_NODE__COOKIE", "own")]);
             for (name, value) in variables.split(' ').filter_map(|pair| pair.split_once('=')) {
                 environment.set(&format!("EMQX_{name}"), value);
             }

@@ -2,7 +2,7 @@
 
 /// The format that a reader expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expected {
+pub enum ExpectedFormat {
     /// Lines of `key = value`.
     Settings,
     /// Erlang terms, as in `acl.conf`.
@@ -14,14 +14,14 @@ pub enum Expected {
     Pem,
 }
 
-impl Expected {
+impl ExpectedFormat {
     fn name(self) -> &'static str {
         match self {
-            Expected::Settings => "lines of `key = value` as in EMQ X 4",
-            Expected::Terms => "Erlang terms as in EMQ X 4",
-            Expected::Export => "an export of FlockMQ or EMQ X 4",
-            Expected::Accounts => "lines of `id:secret`",
-            Expected::Pem => "PEM",
+            ExpectedFormat::Settings => "lines of `key = value` as in EMQ X 4",
+            ExpectedFormat::Terms => "Erlang terms as in EMQ X 4",
+            ExpectedFormat::Export => "an export of FlockMQ or EMQ X 4",
+            ExpectedFormat::Accounts => "lines of `id:secret`",
+            ExpectedFormat::Pem => "PEM",
         }
     }
 }
@@ -30,7 +30,7 @@ const GZIP: &str = "a gzip archive, such as a backup of EMQX 5";
 const MOSQUITTO_DB: &str = "a database of Mosquitto (mosquitto.db)";
 const MNESIA: &str = "a file of a Mnesia database, which `emqx import-4.4` reads with its directory";
 
-/// Bytes at an offset, and the format that has them.
+/// Magic numbers of binary formats: the offset, the bytes, and a description of the format.
 const MARKS: &[(usize, &[u8], &str)] = &[
     (0, b"\x1f\x8b", GZIP),
     (0, b"\0\xb5\0mosquitto db", MOSQUITTO_DB),
@@ -58,12 +58,13 @@ const MARKS: &[(usize, &[u8], &str)] = &[
 pub fn binary_format(bytes: &[u8]) -> Option<&'static str> {
     let has = |at: usize, mark: &[u8]| bytes.get(at..).is_some_and(|rest| rest.starts_with(mark));
     let (_, _, name) = MARKS.iter().find(|(at, mark, _)| has(*at, mark))?;
-    // A password may begin with the letters of a mark.
+    // Require binary content too: a text file, such as a password, may begin with the letters of a magic number.
     (bytes.contains(&0) || std::str::from_utf8(bytes).is_err()).then_some(name)
 }
 
-/// Says what a file is that its reader has refused. Returns `None` if it may be a faulty file of the expected format.
-pub fn explain(bytes: &[u8], expected: Expected) -> Option<String> {
+/// Describes the real format of a file that failed to parse. Returns `None` if it may be a faulty file of the expected
+/// format.
+pub fn explain(bytes: &[u8], expected: ExpectedFormat) -> Option<String> {
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(EXAMINED_BYTES_MAX)]);
     let name =
         binary_format(bytes).or_else(|| text_format(start.trim_start_matches('\u{feff}'), expected))?;
@@ -72,11 +73,11 @@ pub fn explain(bytes: &[u8], expected: Expected) -> Option<String> {
 
 const EXAMINED_BYTES_MAX: usize = 256 << 10;
 
-/// Words of which nearly every `mosquitto.conf` has one.
+/// Option names of Mosquitto. Nearly every `mosquitto.conf` contains at least one of them.
 const MOSQUITTO_OPTIONS: &str = "acl_file address allow_anonymous bind_address cafile connection include_dir listener log_dest log_type \
     max_connections password_file per_listener_settings persistence persistence_location pid_file plugin port";
 
-fn text_format(text: &str, expected: Expected) -> Option<&'static str> {
+fn text_format(text: &str, expected: ExpectedFormat) -> Option<&'static str> {
     let is_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', '%']);
     let lines: Vec<&str> = text.lines().map(str::trim).filter(is_content).collect();
     let first = *lines.first()?;
@@ -85,15 +86,15 @@ fn text_format(text: &str, expected: Expected) -> Option<&'static str> {
     let has = |word: &str| text.contains(word);
     let is_json = first.starts_with(['{', '[']) && text.trim_start_matches(is_json_opening).starts_with('"');
     let (name, own) = match first {
-        _ if is_json && has("\"version\"") => ("JSON", Some(Expected::Export)),
+        _ if is_json && has("\"version\"") => ("JSON", Some(ExpectedFormat::Export)),
         _ if is_json && has("\"clients\"") && has("\"roles\"") => {
             ("a file of Mosquitto's dynamic security plugin", None)
         }
         _ if is_json && has("\"rabbit_version\"") => ("a file of definitions of RabbitMQ", None),
         _ if is_json && has("\"user_id\"") => ("a list of users for EMQX 5", None),
-        _ if is_json => ("JSON", Some(Expected::Export)),
+        _ if is_json => ("JSON", Some(ExpectedFormat::Export)),
         _ if first.starts_with("user_id,") => ("a list of users for EMQX 5", None),
-        _ if first.starts_with("-----BEGIN ") => ("a certificate or key in PEM", Some(Expected::Pem)),
+        _ if first.starts_with("-----BEGIN ") => ("a certificate or key in PEM", Some(ExpectedFormat::Pem)),
         _ if first.starts_with('<') && has("<hivemq") => ("a configuration of HiveMQ", None),
         _ if first.starts_with('<') && has("</") => ("XML or a web page", None),
         _ if first.starts_with("{\\rtf") => ("rich text (RTF)", None),
@@ -104,19 +105,19 @@ fn text_format(text: &str, expected: Expected) -> Option<&'static str> {
         }
         _ if any(is_mosquitto_option) && !any(is_setting) => ("a configuration of Mosquitto", None),
         _ if any(|line| line.starts_with("plugins.vmq_")) => ("a configuration of VerneMQ", None),
-        _ if first_block(text).is_some() => ("a configuration of EMQX 5 (HOCON)", None),
-        _ if all(is_setting) => ("a file of settings", Some(Expected::Settings)),
+        _ if first_hocon_block_line(text).is_some() => ("a configuration of EMQX 5 (HOCON)", None),
+        _ if all(is_setting) => ("a file of settings", Some(ExpectedFormat::Settings)),
         _ if first.starts_with('{') && any(|line| line.ends_with("}.")) => {
-            ("a file of Erlang terms", Some(Expected::Terms))
+            ("a file of Erlang terms", Some(ExpectedFormat::Terms))
         }
-        _ if lines.len() > 1 && all(is_table_row) => ("a table (CSV)", Some(Expected::Accounts)),
+        _ if lines.len() > 1 && all(is_table_row) => ("a table (CSV)", Some(ExpectedFormat::Accounts)),
         _ => return None,
     };
     (own != Some(expected)).then_some(name)
 }
 
 /// Returns the number of the first line that opens a block in braces, as in files of EMQX 5 (HOCON).
-pub(crate) fn first_block(text: &str) -> Option<usize> {
+pub(crate) fn first_hocon_block_line(text: &str) -> Option<usize> {
     let opens = |line: &str| {
         let line = line.trim();
         let rest = line.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_-.\"".contains(c));
@@ -133,7 +134,8 @@ fn is_json_opening(letter: char) -> bool {
 }
 
 fn is_setting(line: &str) -> bool {
-    line.split_once('=').is_some_and(|(key, _)| key.trim_end().split('.').all(crate::lines::legal_word))
+    line.split_once('=')
+        .is_some_and(|(key, _)| key.trim_end().split('.').all(crate::lines::is_valid_key_word))
         && !line.split('=').next().is_some_and(|key| key.contains(':'))
 }
 
@@ -158,8 +160,13 @@ fn is_table_row(line: &str) -> bool {
 mod tests {
     use super::*;
 
-    const ALL: [Expected; 5] =
-        [Expected::Settings, Expected::Terms, Expected::Export, Expected::Accounts, Expected::Pem];
+    const ALL: [ExpectedFormat; 5] = [
+        ExpectedFormat::Settings,
+        ExpectedFormat::Terms,
+        ExpectedFormat::Export,
+        ExpectedFormat::Accounts,
+        ExpectedFormat::Pem,
+    ];
 
     #[test]
     fn a_file_of_another_product_is_named_by_each_reader() {
@@ -191,17 +198,17 @@ mod tests {
     #[test]
     fn a_faulty_file_of_the_expected_format_is_not_foreign() {
         for (text, expected) in [
-            ("node.name = a@h\nallow_anonymous false\n", Expected::Settings),
-            ("{allow, all, publish, [\"a\"]}\n{deny, all}.\n", Expected::Terms),
-            ("{\"version\": \"4.4\", ", Expected::Export),
-            ("app:BZh,1\nother:a=b;c\n", Expected::Accounts),
-            ("app:c2VjcmV0==\n", Expected::Accounts),
-            ("-----BEGIN CERTIFICATE-----\n", Expected::Pem),
-            ("", Expected::Settings),
+            ("node.name = a@h\nallow_anonymous false\n", ExpectedFormat::Settings),
+            ("{allow, all, publish, [\"a\"]}\n{deny, all}.\n", ExpectedFormat::Terms),
+            ("{\"version\": \"4.4\", ", ExpectedFormat::Export),
+            ("app:BZh,1\nother:a=b;c\n", ExpectedFormat::Accounts),
+            ("app:c2VjcmV0==\n", ExpectedFormat::Accounts),
+            ("-----BEGIN CERTIFICATE-----\n", ExpectedFormat::Pem),
+            ("", ExpectedFormat::Settings),
         ] {
             assert_eq!(explain(text.as_bytes(), expected), None, "{text}");
         }
         assert_eq!(binary_format(b"BZh is my password"), None);
-        assert!(explain(b"{allow, all}.\n", Expected::Export).unwrap().contains("Erlang terms"));
+        assert!(explain(b"{allow, all}.\n", ExpectedFormat::Export).unwrap().contains("Erlang terms"));
     }
 }

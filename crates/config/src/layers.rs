@@ -1,31 +1,31 @@
-//! The sources of the settings. Variables win over the values of the cluster, these win over the files, and the files over the defaults.
+//! The sources of settings, by precedence: environment variables, cluster-wide values, files, and then the defaults.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::cluster_values::{ClusterValues, object_of};
+use crate::cluster_values::{ClusterValues, object_prefix};
 use crate::environment::Environment;
 use crate::overrides::overrides;
 use crate::problem::Origin;
 use crate::values::Values;
 
-/// The sources as the node has last read them. So a change of one does not bring in half-finished edits of another.
+/// The setting sources as last read. They are kept so that a change of one source does not load unfinished edits of another.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
-    /// The lines, before `$(key)` and `file://` are replaced.
+    /// The values from the files, before `$(key)` and `file://` are replaced.
     pub files: Arc<Values>,
     pub cluster: ClusterValues,
     pub(crate) environment: Arc<Environment>,
     /// The directory that replaces a read-only `etc/certs`.
     pub(crate) certificate_dir: Option<PathBuf>,
-    /// The values of the next start, if some are not in use yet.
+    /// The values for the next start, if some changes still wait for a restart.
     pub(crate) after_restart: Option<Arc<Values>>,
 }
 
 impl Layers {
     pub(crate) fn merged(&self) -> Values {
         let mut values = Values::clone(&self.files);
-        values.entries.retain(|key, _| self.of_cluster(key).is_none());
+        values.entries.retain(|key, _| self.cluster_value(key).is_none());
         let of_cluster =
             self.cluster.iter().map(|(key, value)| (key.clone(), value.clone(), Origin::Cluster));
         let variables = overrides(&self.environment).into_iter();
@@ -42,13 +42,13 @@ impl Layers {
     }
 
     /// Returns the cluster's value of a key. It is empty if the cluster has removed the key or its object.
-    pub(crate) fn of_cluster(&self, key: &str) -> Option<&str> {
-        let of_object = || self.cluster.get(&format!("{}.*", object_of(key)?));
+    pub(crate) fn cluster_value(&self, key: &str) -> Option<&str> {
+        let of_object = || self.cluster.get(&format!("{}.*", object_prefix(key)?));
         self.cluster.get(key).or_else(of_object).map(String::as_str)
     }
 
     /// Returns the variable that sets or unsets a key.
-    pub(crate) fn variable_of(&self, key: &str) -> Option<Origin> {
+    pub(crate) fn overriding_variable(&self, key: &str) -> Option<Origin> {
         let found = overrides(&self.environment).into_iter().rfind(|(its, ..)| its == key);
         found.map(|(.., name)| Origin::Variable(name))
     }

@@ -35,11 +35,11 @@ mod values;
 mod warnings;
 
 pub use cluster_values::ClusterValues;
-pub use difference::{Consequence, Difference, OtherValue};
-pub use emqx5::UnappliedAccess;
+pub use difference::{ChangeEffect, Difference, InactiveValue};
+pub use emqx5::UnappliedAccessSetting;
 pub use environment::{EPMD_PORT, Environment};
 pub use exposure::{Exposure, SHIPPED_COOKIE};
-pub use groups::applies;
+pub use groups::when_change_applies;
 pub use layers::Layers;
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{Section, load, locate_node, reload};
@@ -65,12 +65,12 @@ pub use settings::cluster::{
 pub use settings::deflate::{Deflate, DeflateStrategy, DeflateWindow};
 pub use settings::exhook::{ExHook, HookServer, SocketOptions};
 pub use settings::gateways;
-pub use settings::listener::{AccessRule, Listener, Origins, Protocol, WebSocket};
+pub use settings::listener::{AccessRule, Listener, OriginCheck, Protocol, WebSocket};
 pub use settings::log::{Audit, Level, Log, LogTo};
-pub use settings::management::{FirstAccount, HttpListener, HttpTls, Management};
+pub use settings::management::{HttpListener, HttpTls, InitialAccount, Management};
 pub use settings::modules::{EXPROTO_REFUSAL, Modules, SlowSubscriptions};
 pub use settings::monitoring::{OpenTelemetry, PushGateway};
-pub use settings::node::{Backups, MemoryLimit, Node, node_name, port_offset};
+pub use settings::node::{Backups, MemoryLimit, Node, port_offset, validate_node_name};
 pub use settings::retainer::Retainer;
 pub use settings::rewriting::{Rewriting, ServerSubscription};
 pub use settings::rule_engine::RuleEngine;
@@ -80,8 +80,8 @@ pub use settings::tls::{
 };
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
-    Anonymous, DefaultPriority, DenyAction, FixedValues, Overflow, QueueLimit, SessionDurability, Verdict,
-    Zone, Zones,
+    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, QueueLimit,
+    SessionDurability, Verdict, Zone, Zones,
 };
 pub use suggest::nearest_word;
 pub use switches::{Switch, SwitchFile, Switches};

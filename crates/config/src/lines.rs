@@ -1,25 +1,25 @@
 //! The lines of a configuration file.
 //!
-//! A line is `key = value`, `include path`, a comment, or blank. `#` begins a comment only at the start of a line; behind a value it is part
-//! of the value.
+//! A line is `key = value`, `include path`, a comment, or blank. `#` begins a comment only at the start of a line; after a
+//! value it is part of the value.
 
 use crate::problem::{Phase, Problem};
 use crate::table;
 
-/// Contents of a file.
+/// The parsed lines of a configuration file.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lines {
+pub(crate) struct ParsedLines {
     /// Key, value and number of the line, in the order of the file.
     pub settings: Vec<(String, String, u32)>,
     /// Included paths with the numbers of their lines.
     pub includes: Vec<(String, u32)>,
-    /// Errors for all other lines.
+    /// A syntax error for each line that is not a setting, an include, a comment or blank.
     pub problems: Vec<Problem>,
 }
 
-/// Parses the text of a file. Messages call it `file`.
-pub(crate) fn parse(text: &str, file: &str) -> Lines {
-    let mut found = Lines::default();
+/// Parses the text of a configuration file. `file` is the name used in error messages.
+pub(crate) fn parse(text: &str, file: &str) -> ParsedLines {
+    let mut found = ParsedLines::default();
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     for (number, raw) in (1_u32..).zip(text.split('\n')) {
         let line = raw.strip_suffix('\r').unwrap_or(raw).trim();
@@ -27,11 +27,11 @@ pub(crate) fn parse(text: &str, file: &str) -> Lines {
         if line.is_empty() || line.starts_with('#') || placeholder {
             continue;
         }
-        if let Some(path) = included(line) {
+        if let Some(path) = included_path(line) {
             found.includes.push((path.to_owned(), number));
             continue;
         }
-        match setting(line) {
+        match parse_setting_line(line) {
             Ok((key, value)) => found.settings.push((key.to_owned(), value.to_owned(), number)),
             Err(why) => found.problems.push(Problem {
                 origin: None,
@@ -46,18 +46,18 @@ pub(crate) fn parse(text: &str, file: &str) -> Lines {
     found
 }
 
-fn included(line: &str) -> Option<&str> {
+fn included_path(line: &str) -> Option<&str> {
     let rest = line.strip_prefix("include")?;
     let path = rest.trim_start();
     // `include = x` and `include.x = y` are (unknown) settings.
     (path.len() < rest.len() && !path.is_empty() && !path.starts_with('=')).then_some(path)
 }
 
-fn setting(line: &str) -> Result<(&str, &str), &'static str> {
+fn parse_setting_line(line: &str) -> Result<(&str, &str), &'static str> {
     let (key, value) = line.split_once('=').ok_or("there is no =")?;
     // `trim` also removes the special blanks of text that was copied from a web page.
     let (key, value) = (key.trim_end(), value.trim_start());
-    if !table::split_words(key).all(legal_word) {
+    if !table::split_words(key).all(is_valid_key_word) {
         return Err("that is not a key");
     }
     if value.is_empty() {
@@ -66,7 +66,7 @@ fn setting(line: &str) -> Result<(&str, &str), &'static str> {
     Ok((key, value))
 }
 
-pub(crate) fn legal_word(word: &str) -> bool {
+pub(crate) fn is_valid_key_word(word: &str) -> bool {
     let bare = word.replace("\\.", "");
     let legal = |c: char| c.is_ascii_alphanumeric() || "_-@/:".contains(c);
     !word.is_empty() && bare.chars().all(legal)

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::difference::effective;
-use crate::groups::{all_rows, applies, declared};
+use crate::difference::effective_value;
+use crate::groups::{all_rows, find_declaration, when_change_applies};
 use crate::problem::Origin;
-use crate::secrets::{HIDDEN, is_secret, shown};
+use crate::secrets::{HIDDEN, is_secret, redacted_value};
 use crate::settings::Settings;
 use crate::table::{Applies, Effect, Row};
 use crate::values::Values;
@@ -14,10 +14,10 @@ use crate::values::Values;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedSetting {
     pub key: String,
-    /// `None`: it is not set, and has no default.
+    /// The current value; `None` if the setting is not set and has no default.
     pub value: Option<String>,
     pub default: Option<&'static str>,
-    /// The line or variable; `None`: the default counts.
+    /// The line or variable that sets the value; `None` if the default applies.
     pub origin: Option<Origin>,
     pub has_effect: bool,
     pub applies: Applies,
@@ -32,49 +32,52 @@ pub struct EditedSetting {
 }
 
 impl Values {
-    /// Returns the keys that are set, and those with an effect that are not, sorted. Secrets are hidden.
-    pub fn listed(&self) -> Vec<ListedSetting> {
-        let set = self.with_origins().filter_map(|(key, value, origin)| {
-            let (_, row) = declared(key)?;
-            Some(listed(key, row, Some(value), Some(origin.clone())))
+    /// Returns all settings that are set, plus the unset settings that have an effect, sorted by key. Secrets are hidden.
+    pub fn list_settings(&self) -> Vec<ListedSetting> {
+        let set = self.iter_with_origins().filter_map(|(key, value, origin)| {
+            let (_, row) = find_declaration(key)?;
+            Some(listed_setting(key, row, Some(value), Some(origin.clone())))
         });
         let unset = all_rows().filter(|row| {
             row.effect == Effect::Works && !row.key.contains('$') && self.entry(row.key).is_none()
         });
         let mut all: Vec<ListedSetting> =
-            set.chain(unset.map(|row| listed(row.key, row, row.default, None))).collect();
+            set.chain(unset.map(|row| listed_setting(row.key, row, row.default, None))).collect();
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all.dedup_by(|a, b| a.key == b.key);
         all
     }
 
-    /// Returns true if the value is not the one that a node has with the shipped files.
+    /// Returns whether a key's value differs from the value that it has with the shipped files.
     pub fn is_changed(&self, key: &str) -> bool {
-        let Some((_, row)) = declared(key) else { return false };
+        let Some((_, row)) = find_declaration(key) else { return false };
         let shipped = Values::shipped().text(key);
-        // A zone without a line takes the value of `mqtt.…`, so there the default may be a change too.
+        // An unset zone key inherits from `mqtt.…`, so setting it to the default value may be a change too.
         let is_added = shipped.is_none() && row.key.contains('$');
-        is_added || (!self.is_as_shipped(key) && self.or_default(key, row) != shipped.or(row.default))
+        is_added || (!self.is_as_shipped(key) && self.value_or_default(key, row) != shipped.or(row.default))
     }
 
-    /// Returns the settings with an effect that have another value in `files`, sorted.
-    pub fn edited(&self, files: &Values) -> Vec<EditedSetting> {
+    /// Returns the settings that have an effect and whose value in `files` differs from this one, sorted by key.
+    pub fn edited_settings(&self, files: &Values) -> Vec<EditedSetting> {
         let keys: BTreeSet<&str> = self.iter().chain(files.iter()).map(|(key, _)| key).collect();
         let edited = |key: &str| {
-            let (_, row) = declared(key).filter(|(_, row)| row.effect == Effect::Works)?;
+            let (_, row) = find_declaration(key).filter(|(_, row)| row.effect == Effect::Works)?;
             // A variable wins over the files, and does not change while the node runs.
             let is_variable = matches!(self.entry(key), Some((_, Origin::Variable(_))));
-            // The line names the file of a secret; its content is no edit of the line.
+            // The line names a secret's file. A change of that file's content does not count as an edit of the setting.
             let is_same_file =
                 self.secret_files.get(key).is_some_and(|file| files.secret_files.get(key) == Some(file));
-            if is_variable || is_same_file || self.or_default(key, row) == files.or_default(key, row) {
+            if is_variable
+                || is_same_file
+                || self.value_or_default(key, row) == files.value_or_default(key, row)
+            {
                 return None;
             }
             let of = |values: &Values| {
-                listed(
+                listed_setting(
                     key,
                     row,
-                    values.or_default(key, row),
+                    values.value_or_default(key, row),
                     values.entry(key).map(|(_, origin)| origin.clone()),
                 )
             };
@@ -87,7 +90,7 @@ impl Values {
     pub fn without_effect(&self) -> Vec<(Effect, Vec<&str>)> {
         let mut found: Vec<(Effect, Vec<&str>)> = Vec::new();
         for (key, _) in self.iter() {
-            let Some((_, row)) = declared(key) else { continue };
+            let Some((_, row)) = find_declaration(key) else { continue };
             if row.effect == Effect::Works {
                 continue;
             }
@@ -101,44 +104,46 @@ impl Values {
 
     /// Returns the plugin whose file holds the key, or `core`.
     pub fn group_of(&self, key: &str) -> &'static str {
-        declared(key).map_or("core", |(group, _)| group)
+        find_declaration(key).map_or("core", |(group, _)| group)
     }
 
-    fn or_default(&self, key: &str, row: &Row) -> Option<&str> {
+    fn value_or_default(&self, key: &str, row: &Row) -> Option<&str> {
         self.entry(key).map(|(value, _)| value).or(row.default)
     }
 }
 
 impl Settings {
-    /// Returns [`Values::listed`], with the keys that only the next start sets, and with `further` if it is a key.
-    pub fn listed(&self, further: Option<&str>) -> Vec<ListedSetting> {
+    /// Returns [`Values::list_settings`], plus the keys that only the next start sets, plus `further` if it is a valid key.
+    pub fn list_settings(&self, further: Option<&str>) -> Vec<ListedSetting> {
         let waiting = self.waiting_for_restart();
-        let unset = |key| Some(listed(key, declared(key)?.1, effective(&self.values, key), None));
-        let mut all = self.values.listed();
+        let unset = |key| {
+            Some(listed_setting(key, find_declaration(key)?.1, effective_value(&self.values, key), None))
+        };
+        let mut all = self.values.list_settings();
         all.extend(waiting.iter().map(String::as_str).chain(further).filter_map(unset));
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all.dedup_by(|a, b| a.key == b.key);
         all
     }
 
-    /// Returns true if a user may expect an effect of the key: it is in `etc/emqx.conf`, its plugin is on, or its value is not the shipped one.
-    /// EMQ X does not read the files of plugins that are off.
-    pub fn matters(&self, key: &str) -> bool {
+    /// Returns whether a user may expect the key to have an effect: it is in `etc/emqx.conf`, its plugin is on, or its value
+    /// is not the shipped one. EMQ X does not read the files of plugins that are off.
+    pub fn is_relevant(&self, key: &str) -> bool {
         let group = self.values.group_of(key);
         let on = group == "core" || self.modules.plugins.is_listed_on(group);
         on || !self.values.is_as_shipped(key)
     }
 }
 
-fn listed(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> ListedSetting {
+fn listed_setting(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> ListedSetting {
     let is_secret = is_secret(key);
     ListedSetting {
         key: key.to_owned(),
-        value: value.map(|value| shown(key, value)),
+        value: value.map(|value| redacted_value(key, value)),
         default: row.default.map(|default| if is_secret { HIDDEN } else { default }),
         origin,
         has_effect: row.effect == Effect::Works,
-        applies: applies(key),
+        applies: when_change_applies(key),
         description: row.doc.to_owned(),
     }
 }
@@ -158,12 +163,12 @@ mod tests {
         std::fs::write(root.path().join("etc/emqx.conf"), lines).unwrap();
         let user = "auth.user.1.username = joe\nauth.user.1.password = hidden-3\n";
         std::fs::write(root.path().join("etc/plugins/emqx_auth_mnesia.conf"), user).unwrap();
-        let environment = Environment::of([("EMQX_MQTT__MAX_PACKET_SIZE", "2MB")]);
-        let all = load(root.path(), &environment).unwrap().values.listed();
+        let environment = Environment::from_pairs([("EMQX_MQTT__MAX_PACKET_SIZE", "2MB")]);
+        let all = load(root.path(), &environment).unwrap().values.list_settings();
         assert!(!format!("{all:?}").contains("hidden-"), "{all:?}");
-        assert_eq!(shown("web.hook.url", "http://joe:a,b@h/x"), "http://h/x");
+        assert_eq!(redacted_value("web.hook.url", "http://joe:a,b@h/x"), "http://h/x");
         assert_eq!(
-            shown("web.hook.url", "joe:a@h/x?db=1&Token=t&api_key=k"),
+            redacted_value("web.hook.url", "joe:a@h/x?db=1&Token=t&api_key=k"),
             "h/x?db=1&Token=******&api_key=******"
         );
         let find = |key: &str| all.iter().find(|setting| setting.key == key).unwrap();

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::cluster_values::{self, ClusterValues};
 use crate::environment::Environment;
-use crate::foreign_file::{self, Expected};
-use crate::groups::{GROUPS, all_rows, declared, file_of, rows_of};
+use crate::foreign_file::{self, ExpectedFormat};
+use crate::groups::{GROUPS, all_rows, file_of, find_declaration, rows_of};
 use crate::layers::Layers;
 use crate::overrides::SECRET_FILE;
 use crate::problem::{Origin, Phase, Problem, Problems};
 use crate::reader::Reader;
-use crate::secrets::{hide_in, is_secret};
+use crate::secrets::{hide_secrets_in_message, is_secret};
 use crate::settings::Settings;
 use crate::settings::modules::Modules;
 use crate::values::Values;
@@ -24,19 +24,19 @@ use crate::{emqx5, lines, shipped, suggest, text_file, value};
 /// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins, the values of the cluster and the variables.
 ///
 /// # Errors
-/// All problems. Nothing has been changed.
+/// All problems in the configuration. Nothing has been changed.
 pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems> {
     let mut loader = Loader::new(root, Values::default());
-    loader.all_files(&Values::default())?;
-    let mut layers = loader.layers(environment);
-    let file = locate(root, &layers).1.join(cluster_values::FILE);
+    loader.load_all_files(&Values::default())?;
+    let mut layers = loader.take_layers(environment);
+    let file = node_name_and_data_dir(root, &layers).1.join(cluster_values::FILE);
     if file.exists() {
-        let text = loader.text_of(&file.display().to_string(), None);
+        let text = loader.read_file(&file.display().to_string(), None);
         layers.cluster = cluster_values::parse(&text.unwrap_or_default());
     }
     loader.merge(&layers, &Values::default(), Section::All);
     loader.finish(&layers, None).map_err(|mut problems| {
-        let advice = way_out(&layers, &file).map(|text| Problem {
+        let advice = recovery_advice(&layers, &file).map(|text| Problem {
             origin: None,
             key: None,
             text,
@@ -48,13 +48,13 @@ pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems
 }
 
 impl Settings {
-    /// Returns advice for a start that has failed, if the cluster has values.
-    pub fn way_out(&self) -> Option<String> {
-        way_out(&self.layers, &self.node.data_dir.join(cluster_values::FILE))
+    /// Returns advice on how to recover from a failed start, if cluster-wide values may be the cause.
+    pub fn recovery_advice(&self) -> Option<String> {
+        recovery_advice(&self.layers, &self.node.data_dir.join(cluster_values::FILE))
     }
 }
 
-fn way_out(layers: &Layers, file: &Path) -> Option<String> {
+fn recovery_advice(layers: &Layers, file: &Path) -> Option<String> {
     (!layers.cluster.is_empty()).then(|| {
         format!(
             "If a value of the cluster is the cause, override it with its EMQX_ variable, or delete {}. The node then applies the \
@@ -64,7 +64,7 @@ fn way_out(layers: &Layers, file: &Path) -> Option<String> {
     })
 }
 
-/// A part of the files.
+/// The part of the configuration files that a reload reads again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
     None,
@@ -80,17 +80,18 @@ impl Section {
         match self {
             Section::None => false,
             Section::All => true,
-            Section::Plugin(plugin) => declared(key).is_some_and(|(group, _)| group == plugin),
+            Section::Plugin(plugin) => find_declaration(key).is_some_and(|(group, _)| group == plugin),
             Section::Prefix(prefix) => key.starts_with(prefix),
         }
     }
 }
 
-/// Returns the settings of a running node with one section of the files read again, with the lists of `modules`, and with these values of
-/// the cluster. Edits in other sections have no effect, and neither have errors in other files. Keys that need a restart keep their values.
+/// Returns the settings of a running node after rereading one section of the files, with the lists in `modules` and the
+/// cluster-wide values in `cluster`. Edits in other sections and errors in other files are ignored. Keys that need a restart
+/// keep their values.
 ///
 /// # Errors
-/// All problems. Nothing has been changed.
+/// All problems in the configuration. Nothing has been changed.
 pub fn reload(
     running: &Settings,
     modules: &Modules,
@@ -101,26 +102,28 @@ pub fn reload(
     let known = &running.layers.files;
     match section {
         Section::None => {}
-        Section::All => loader.all_files(known)?,
-        Section::Plugin(plugin) => loader.plugin_file(plugin, &plugin_file(&running.values, plugin), known),
-        Section::Prefix(_) => loader.main_file(),
+        Section::All => loader.load_all_files(known)?,
+        Section::Plugin(plugin) => {
+            loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known)
+        }
+        Section::Prefix(_) => loader.load_main_file(),
     }
     if section != Section::All {
         loader.files.clone_from(&running.files);
     }
-    loader.values.take_from(known, |key| !section.has(key));
+    loader.values.replace_keys_from(known, |key| !section.has(key));
     let certificate_dir = running.layers.certificate_dir.clone();
-    let mut layers = Layers { cluster, certificate_dir, ..loader.layers(&running.layers.environment) };
+    let mut layers = Layers { cluster, certificate_dir, ..loader.take_layers(&running.layers.environment) };
     loader.merge(&layers, running.next_values(), section);
     let next = loader.finish(&layers, Some(modules))?;
 
-    let mut held = running.values.differing(&next.values);
-    held.retain(|key| !crate::applies(key).is_live());
+    let mut held = running.values.differing_keys(&next.values);
+    held.retain(|key| !crate::when_change_applies(key).is_live());
     if held.is_empty() {
         return Ok(next);
     }
     let mut loader = Loader { files: next.files, ..Loader::new(&running.root, next.values.clone()) };
-    loader.values.take_from(&running.values, |key| held.contains(key));
+    loader.values.replace_keys_from(&running.values, |key| held.contains(key));
     layers.after_restart = Some(Arc::new(next.values));
     loader.finish(&layers, Some(modules)).map_err(|mut problems| {
         let advice =
@@ -130,8 +133,8 @@ pub fn reload(
     })
 }
 
-/// Returns the path of a plugin's file as it is shown.
-fn plugin_file(values: &Values, plugin: &str) -> String {
+/// Returns the path of a plugin's configuration file, in the form that messages show.
+fn plugin_file_path(values: &Values, plugin: &str) -> String {
     let etc = values.entry("plugins.etc_dir").map_or("etc/plugins", |(value, _)| value);
     format!("{}/{plugin}.conf", etc.trim_end_matches('/'))
 }
@@ -140,15 +143,15 @@ fn plugin_file(values: &Values, plugin: &str) -> String {
 /// configuration has become invalid.
 pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) {
     let mut loader = Loader::new(root, Values::default());
-    loader.main_file();
-    locate(root, &loader.layers(environment))
+    loader.load_main_file();
+    node_name_and_data_dir(root, &loader.take_layers(environment))
 }
 
-fn locate(root: &Path, layers: &Layers) -> (String, PathBuf) {
+fn node_name_and_data_dir(root: &Path, layers: &Layers) -> (String, PathBuf) {
     let mut loader = Loader::new(root, layers.merged());
     loader.substitute();
     let value = |key: &str| {
-        let default = declared(key).and_then(|(_, row)| row.default).unwrap_or_default();
+        let default = find_declaration(key).and_then(|(_, row)| row.default).unwrap_or_default();
         loader.values.entry(key).map_or(default, |(value, _)| value).to_owned()
     };
     (value("node.name"), root.join(value("node.data_dir")))
@@ -166,17 +169,17 @@ impl<'a> Loader<'a> {
         Loader { root, values, files: Vec::new(), problems: Vec::new() }
     }
 
-    /// Takes the lines that were read.
-    fn layers(&mut self, environment: &Environment) -> Layers {
+    /// Moves the values that were read from the files into new [`Layers`].
+    fn take_layers(&mut self, environment: &Environment) -> Layers {
         let files = Arc::new(std::mem::take(&mut self.values));
         Layers { files, environment: Arc::new(environment.clone()), ..Layers::default() }
     }
 
-    /// Makes the values of the layers. Outside `section`, a secret whose file `before` has read is not read again.
+    /// Merges the layers into `self.values`. Outside `section`, secret files that `before` has read are not read again.
     fn merge(&mut self, layers: &Layers, before: &Values, section: Section) {
         for (key, value) in &layers.cluster {
             if let Err(why) = cluster_values::check(key, value) {
-                self.problem(Phase::Datatypes, Some(Origin::Cluster), Some(key), why);
+                self.add_problem(Phase::Datatypes, Some(Origin::Cluster), Some(key), why);
             }
         }
         self.values = layers.merged();
@@ -204,7 +207,7 @@ impl<'a> Loader<'a> {
         let reader = Reader::new(self.root, &self.values, self.problems);
         for row in all_rows() {
             if let Some(why) = row.check.and_then(|check| check(self.values.text(row.key)?)) {
-                reader.invalid(row.key, &why);
+                reader.report_invalid(row.key, &why);
             }
         }
         let mut settings = Settings::read(&reader, environment, running);
@@ -215,7 +218,7 @@ impl<'a> Loader<'a> {
             // The problems of a running node go to its log and to users of the API.
             for Problem { key, text, .. } in problems.0.iter_mut().filter(|_| running.is_some()) {
                 let key = key.as_deref().unwrap_or_default();
-                *text = hide_in(text, key, self.values.text(key).unwrap_or_default());
+                *text = hide_secrets_in_message(text, key, self.values.text(key).unwrap_or_default());
             }
             problems
         })?;
@@ -224,11 +227,11 @@ impl<'a> Loader<'a> {
         Ok(Settings { files: self.files, warnings, layers: layers.clone(), ..settings })
     }
 
-    fn problem(&mut self, phase: Phase, origin: Option<Origin>, key: Option<&str>, text: String) {
+    fn add_problem(&mut self, phase: Phase, origin: Option<Origin>, key: Option<&str>, text: String) {
         self.problems.push(Problem { origin, key: key.map(str::to_owned), text, phase });
     }
 
-    fn main_file(&mut self) {
+    fn load_main_file(&mut self) {
         // Files to read, in order. An include only sets keys that the files before it do not set.
         let mut waiting: Vec<(String, Option<Origin>)> = vec![("etc/emqx.conf".to_owned(), None)];
         let mut next = 0;
@@ -237,120 +240,123 @@ impl<'a> Loader<'a> {
             if self.files.contains(&shown) {
                 continue;
             }
-            let Some(text) = self.text_of(&shown, origin) else { continue };
+            let Some(text) = self.read_file(&shown, origin) else { continue };
             self.files.push(shown.clone());
             let lines = lines::parse(&text, &shown);
-            // A valid file of 4.x may contain braces too, so the lines must also have errors.
+            // A valid 4.x file may contain braces too, so report HOCON only if the lines also have syntax errors.
             if !lines.problems.is_empty()
-                && let Some(line) = foreign_file::first_block(&text)
+                && let Some(line) = foreign_file::first_hocon_block_line(&text)
             {
                 let text = format!(
                     "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line"
                 );
-                self.problem(Phase::Foreign, None, None, text);
+                self.add_problem(Phase::Foreign, None, None, text);
                 continue;
             }
-            if self.is_foreign(&shown, &text, &lines) {
+            if self.report_if_foreign(&shown, &text, &lines) {
                 continue;
             }
             self.problems.extend(lines.problems);
-            self.fill_in(lines.settings, &shown, "core");
+            self.add_file_settings(lines.settings, &shown, "core");
             for (path, line) in lines.includes {
                 waiting.push((path, Some(Origin::Line { file: shown.clone(), line })));
             }
         }
     }
 
-    fn all_files(&mut self, known: &Values) -> Result<(), Problems> {
-        self.main_file();
+    fn load_all_files(&mut self, known: &Values) -> Result<(), Problems> {
+        self.load_main_file();
         if let Some(foreign) = self.problems.iter().find(|problem| problem.phase == Phase::Foreign) {
             return Err(Problems(vec![foreign.clone()]));
         }
         // A full disk or an unfinished copy leaves an empty file. A reload of it would remove all listeners.
-        let is_of_core = |key: &str| declared(key).is_some_and(|(group, _)| group == "core");
+        let is_of_core = |key: &str| find_declaration(key).is_some_and(|(group, _)| group == "core");
         if self.problems.is_empty()
             && self.values.entries.is_empty()
             && known.iter().any(|(key, _)| is_of_core(key))
         {
             let text =
                 "etc/emqx.conf has no settings any more: restore it, or restart the node to run without them";
-            self.problem(Phase::Parsing, None, None, text.to_owned());
+            self.add_problem(Phase::Parsing, None, None, text.to_owned());
         }
         let plugins: BTreeSet<&str> =
             GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
         for plugin in plugins {
-            self.plugin_file(plugin, &plugin_file(&self.values, plugin), known);
+            self.load_plugin_file(plugin, &plugin_file_path(&self.values, plugin), known);
         }
         Ok(())
     }
 
-    /// A file may be missing, unless `known` has lines of it: without them a back end would check nobody.
-    fn plugin_file(&mut self, plugin: &str, shown: &str, known: &Values) {
+    /// Loads a plugin's file. It may be missing unless `known` has values from it: a back end without them would check
+    /// nobody.
+    fn load_plugin_file(&mut self, plugin: &str, shown: &str, known: &Values) {
         let path = self.root.join(shown);
         let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if file == shown);
         if !path.exists()
-            && shipped::in_place_of(&path).is_none()
-            && !known.with_origins().any(|(.., origin)| is_from_it(origin))
+            && shipped::fallback_text(&path).is_none()
+            && !known.iter_with_origins().any(|(.., origin)| is_from_it(origin))
         {
             return;
         }
-        let Some(text) = self.text_of(shown, None) else { return };
+        let Some(text) = self.read_file(shown, None) else { return };
         let lines = lines::parse(&text, shown);
-        if self.is_foreign(shown, &text, &lines) {
+        if self.report_if_foreign(shown, &text, &lines) {
             return;
         }
         self.problems.extend(lines.problems);
         for (path, line) in lines.includes {
             let origin = Origin::Line { file: shown.to_owned(), line };
             let text = format!("include {path}: a plugin's file cannot include another");
-            self.problem(Phase::Parsing, Some(origin), None, text);
+            self.add_problem(Phase::Parsing, Some(origin), None, text);
         }
-        self.fill_in(lines.settings, shown, plugin);
+        self.add_file_settings(lines.settings, shown, plugin);
     }
 
-    /// Reports a file of another product as one problem, instead of one for each of its lines.
-    fn is_foreign(&mut self, shown: &str, text: &str, lines: &lines::Lines) -> bool {
-        let has_faults =
-            !lines.problems.is_empty() || lines.settings.iter().any(|(key, ..)| declared(key).is_none());
-        let found = has_faults.then(|| foreign_file::explain(text.as_bytes(), Expected::Settings)).flatten();
+    /// Reports a file of another product as one problem, instead of one problem per line. Returns whether it did.
+    fn report_if_foreign(&mut self, shown: &str, text: &str, lines: &lines::ParsedLines) -> bool {
+        let has_faults = !lines.problems.is_empty()
+            || lines.settings.iter().any(|(key, ..)| find_declaration(key).is_none());
+        let found =
+            has_faults.then(|| foreign_file::explain(text.as_bytes(), ExpectedFormat::Settings)).flatten();
         found
-            .map(|why| self.problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
+            .map(|why| self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
             .is_some()
     }
 
-    fn text_of(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {
+    fn read_file(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {
         let path: PathBuf = self.root.join(shown);
         match text_file::read(&path, Some('#')) {
             Ok(text) => Some(text),
             Err(why) => {
-                self.problem(Phase::Parsing, origin, None, format!("{shown} cannot be read: {why}"));
+                self.add_problem(Phase::Parsing, origin, None, format!("{shown} cannot be read: {why}"));
                 None
             }
         }
     }
 
-    /// Adds the settings of a file. The last line of a key counts within a file, the first file counts between files.
-    fn fill_in(&mut self, lines: Vec<(String, String, u32)>, shown: &str, group: &str) {
+    /// Adds the settings of a file. Within a file the last line for a key wins; between files the first file wins.
+    fn add_file_settings(&mut self, lines: Vec<(String, String, u32)>, shown: &str, group: &str) {
         let mut of_file: BTreeMap<String, (String, Origin)> = BTreeMap::new();
         for (key, value, line) in lines {
             of_file.insert(key, (value, Origin::Line { file: shown.to_owned(), line }));
         }
         for (key, (value, origin)) in of_file {
-            if !self.belongs(&key, group) {
-                self.unknown(&key, group, origin);
+            if !self.key_belongs_to_group(&key, group) {
+                self.report_unknown_key(&key, group, origin);
                 continue;
             }
             self.values.entries.entry(key).or_insert((value, origin));
         }
     }
 
-    fn belongs(&self, key: &str, group: &str) -> bool {
-        declared(key).is_some_and(|(owner, _)| owner == group) || rows_of(group).any(|row| row.matches(key))
+    fn key_belongs_to_group(&self, key: &str, group: &str) -> bool {
+        find_declaration(key).is_some_and(|(owner, _)| owner == group)
+            || rows_of(group).any(|row| row.matches(key))
     }
 
-    fn unknown(&mut self, key: &str, group: &str, origin: Origin) {
-        let in_4 = emqx5::name_in_4(key);
-        let others = suggest::nearest(key, group).into_iter().filter(|near| Some(near) != in_4.as_ref());
+    fn report_unknown_key(&mut self, key: &str, group: &str, origin: Origin) {
+        let in_4 = emqx5::emqx4_key_for(key);
+        let others = suggest::nearest_keys(key, group).into_iter().filter(|near| Some(near) != in_4.as_ref());
         let near = in_4.iter().cloned().chain(others).take(3);
         let mut text = format!(
             "You've tried to set {key}, but there is no setting with that name.\n  Did you mean one of these?\n"
@@ -361,19 +367,19 @@ impl<'a> Loader<'a> {
         if let Some(in_4) = in_4 {
             text.push_str(&format!("  {key} is a name of EMQX 5; in 4.x it is {in_4}.\n"));
         }
-        if let Some((owner, _)) = declared(key) {
+        if let Some((owner, _)) = find_declaration(key) {
             text.push_str(&format!("  {key} belongs in {}.\n", file_of(owner)));
         }
         text.push_str(&format!("Conf file attempted to set unknown variable: {key}"));
-        self.problem(Phase::Datatypes, Some(origin), Some(key), text);
+        self.add_problem(Phase::Datatypes, Some(origin), Some(key), text);
     }
 
-    /// Replaces each `$(key)` by the value of that key, which may contain others.
+    /// Replaces each `$(key)` with the value of that key, which may itself contain references.
     fn substitute(&mut self) {
         let keys: Vec<String> = self.values.entries.keys().cloned().collect();
         for key in keys {
             let mut path = vec![key.clone()];
-            match self.resolved(&key, &mut path) {
+            match self.resolve_references(&key, &mut path) {
                 Ok(value) => {
                     if let Some(entry) = self.values.entries.get_mut(&key) {
                         entry.0 = value;
@@ -381,14 +387,14 @@ impl<'a> Loader<'a> {
                 }
                 Err(text) => {
                     let origin = self.values.entry(&key).map(|(_, origin)| origin.clone());
-                    self.problem(Phase::Substitution, origin, Some(&key), text);
+                    self.add_problem(Phase::Substitution, origin, Some(&key), text);
                 }
             }
         }
     }
 
-    fn resolved(&self, key: &str, path: &mut Vec<String>) -> Result<String, String> {
-        // Each level can double the text. The limits keep a chain from filling the memory.
+    fn resolve_references(&self, key: &str, path: &mut Vec<String>) -> Result<String, String> {
+        // Each level of references can double the text. These limits keep a chain of references from filling the memory.
         const TEXT_MAX: usize = 64 * 1024;
         const DEPTH_MAX: usize = 32;
         if path.len() > DEPTH_MAX {
@@ -396,7 +402,7 @@ impl<'a> Loader<'a> {
         }
         let raw = self.values.entry(key).map_or("", |(value, _)| value);
         let mut value = raw.to_owned();
-        // Otherwise a user of the API could copy a secret into a value that is shown.
+        // Do not substitute in cluster-wide values: an API user could copy a secret into a value that is displayed.
         if matches!(self.values.entry(key), Some((_, Origin::Cluster))) {
             return Ok(value);
         }
@@ -409,7 +415,7 @@ impl<'a> Loader<'a> {
                 return Err(format!("'{key}' substitution requires a config variable '{other}' to be set"));
             }
             path.push(other.to_owned());
-            let inner = self.resolved(other, path)?;
+            let inner = self.resolve_references(other, path)?;
             path.pop();
             value = value.replacen(&format!("$({other})"), &inner, 1);
             if value.len() > TEXT_MAX {
@@ -422,13 +428,13 @@ impl<'a> Loader<'a> {
     fn check_types(&mut self) {
         let mut found = Vec::new();
         for (key, (text, origin)) in &self.values.entries {
-            let Some((_, row)) = declared(key) else { continue };
+            let Some((_, row)) = find_declaration(key) else { continue };
             if let Err(why) = value::check(row.kind, text) {
-                found.push((origin.clone(), key.clone(), why + value::remedy(text)));
+                found.push((origin.clone(), key.clone(), why + value::syntax_advice(text)));
             }
         }
         for (origin, key, why) in found {
-            self.problem(Phase::Datatypes, Some(origin), Some(&key), why);
+            self.add_problem(Phase::Datatypes, Some(origin), Some(&key), why);
         }
     }
 }

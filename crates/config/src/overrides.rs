@@ -1,22 +1,22 @@
 //! The settings that environment variables override.
 
 use crate::environment::Environment;
-use crate::groups::declared;
+use crate::groups::find_declaration;
 use crate::secrets::is_secret;
 
 /// Returns the settings in the environment in the order in which they apply: key, value and name of the variable. An empty value
 /// unsets the key.
 ///
-/// `EMQX_A__B` sets `a.b`. Names without a setting are ignored. The variables in [`ALIASES`] win over this general form.
-/// A name that ends with `_FILE` has the path of a file with a secret.
-/// `EMQX_NAME` and `EMQX_HOST` set the node name if `EMQX_NODE_NAME` is empty.
+/// `EMQX_A__B` sets `a.b`. Names without a setting are ignored. The variables in [`ALIASES`] win over this general form. A
+/// variable whose name ends with `_FILE` holds the path of a file with a secret. `EMQX_NAME` and `EMQX_HOST` set the node
+/// name if `EMQX_NODE_NAME` is empty.
 pub(crate) fn overrides(environment: &Environment) -> Vec<(String, String, String)> {
     let mut found = Vec::new();
     for (name, value) in environment.variables() {
-        let Some(key) = key_of(name) else { continue };
-        if ALIASES.iter().all(|(alias, _)| *alias != name) && declared(&key).is_some() {
+        let Some(key) = key_for_variable(name) else { continue };
+        if ALIASES.iter().all(|(alias, _)| *alias != name) && find_declaration(&key).is_some() {
             found.push((key, value.to_owned(), name.to_owned()));
-        } else if let Some(secret) = secret_in_file(&key).filter(|_| !value.is_empty()) {
+        } else if let Some(secret) = secret_key_for_file_key(&key).filter(|_| !value.is_empty()) {
             found.push((secret.to_owned(), format!("{SECRET_FILE}{value}"), name.to_owned()));
         }
     }
@@ -48,7 +48,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("EMQX_SSL_DIST_OPTFILE", "node.ssl_dist_optfile"),
 ];
 
-/// All variables with a meaning that begin with `EMQX_` and are not made from a key.
+/// All recognised `EMQX_` variables whose names are not derived from a setting's key.
 pub(crate) const VARIABLES: &[&str] = &[
     "EMQX_NODE_NAME",
     "EMQX_NODE_COOKIE",
@@ -63,17 +63,17 @@ pub(crate) const VARIABLES: &[&str] = &[
     "EMQX_WAIT_FOR_STOP",
 ];
 
-/// Beginning of the value of a secret that is in a file.
+/// The prefix of a secret's value that names a file with the secret.
 pub(crate) const SECRET_FILE: &str = "file://";
 
-/// Returns the key of the secret whose file the key `SECRET_file` names.
-pub(crate) fn secret_in_file(key: &str) -> Option<&str> {
-    let secret = key.strip_suffix("_file").filter(|_| declared(key).is_none())?;
-    (declared(secret).is_some() && is_secret(secret)).then_some(secret)
+/// For a key `NAME_file`, returns `NAME` if that is a secret setting.
+pub(crate) fn secret_key_for_file_key(key: &str) -> Option<&str> {
+    let secret = key.strip_suffix("_file").filter(|_| find_declaration(key).is_none())?;
+    (find_declaration(secret).is_some() && is_secret(secret)).then_some(secret)
 }
 
-/// Returns the key that a variable sets by the general form. The key may not exist.
-pub(crate) fn key_of(variable: &str) -> Option<String> {
+/// Converts a variable name such as `EMQX_A__B` to the key `a.b`. The key is not checked for existence.
+pub(crate) fn key_for_variable(variable: &str) -> Option<String> {
     Some(variable.strip_prefix("EMQX_")?.replace("__", ".").to_lowercase())
 }
 
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn variables_set_keys() {
-        let env = Environment::of([
+        let env = Environment::from_pairs([
             ("EMQX_CLUSTER__DISCOVERY", " static\n"),
             ("EMQX_ZONE__EXTERNAL__MAX_INFLIGHT", ""),
             ("EMQX_NODE__NAME", "b@h"),
@@ -103,10 +103,14 @@ mod tests {
 
     #[test]
     fn name_and_host_replace_an_empty_node_name() {
-        let env = Environment::of([("EMQX_NODE_NAME", ""), ("EMQX_NAME", "c"), ("EMQX_HOST", "10.0.0.1")]);
+        let env =
+            Environment::from_pairs([("EMQX_NODE_NAME", ""), ("EMQX_NAME", "c"), ("EMQX_HOST", "10.0.0.1")]);
         assert_eq!(overrides(&env).last().map(|(_, value, _)| value.as_str()), Some("c@10.0.0.1"));
-        assert_eq!(Environment::of([("WITH_EPMD", "")]).epmd(), None);
-        assert_eq!(Environment::of([("WITH_EPMD", "0")]).epmd(), Some(4369));
-        assert_eq!(Environment::of([("WITH_EPMD", "1"), ("ERL_EPMD_PORT", "4400")]).epmd(), Some(4400));
+        assert_eq!(Environment::from_pairs([("WITH_EPMD", "")]).epmd_port(), None);
+        assert_eq!(Environment::from_pairs([("WITH_EPMD", "0")]).epmd_port(), Some(4369));
+        assert_eq!(
+            Environment::from_pairs([("WITH_EPMD", "1"), ("ERL_EPMD_PORT", "4400")]).epmd_port(),
+            Some(4400)
+        );
     }
 }

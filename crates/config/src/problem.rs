@@ -14,7 +14,7 @@ pub enum Origin {
     },
     /// An environment variable.
     Variable(String),
-    /// The values of the cluster.
+    /// The cluster-wide values.
     Cluster,
 }
 
@@ -28,7 +28,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Step that found a problem. Users know the names of the steps from EMQ X.
+/// The loading phase that found a problem. Messages use the phase names that users know from EMQ X.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     /// The file belongs to another product. Its other problems are not reported.
@@ -41,7 +41,7 @@ pub(crate) enum Phase {
     Datatypes,
     /// A value is out of range.
     Validation,
-    /// Values do not fit together.
+    /// Several values contradict each other.
     Translation,
 }
 

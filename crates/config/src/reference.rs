@@ -1,4 +1,4 @@
-//! Writes the reference page of all settings, `docs/reference/settings.md`, from the rows.
+//! Generates the reference page of all settings, `docs/reference/settings.md`, from their declarations (rows).
 
 use std::collections::BTreeSet;
 
@@ -57,8 +57,8 @@ pub fn page() -> String {
         }
     }
     out.push_str(WITHOUT_EFFECT);
-    out.push_str(&lists("Not yet supported", |effect| matches!(effect, Effect::Later(_))));
-    out.push_str(&lists("Not needed", |effect| matches!(effect, Effect::NoEffect(_))));
+    out.push_str(&no_effect_section("Not yet supported", |effect| matches!(effect, Effect::Later(_))));
+    out.push_str(&no_effect_section("Not needed", |effect| matches!(effect, Effect::NoEffect(_))));
     out
 }
 
@@ -87,31 +87,33 @@ fn kind_name(kind: Kind) -> String {
     }
 }
 
-/// Returns the lines of the shipped files that a row declares, in their order, as pairs of key and value.
+/// Returns the key and value of each line in the shipped files that belongs to `row`, in file order.
 pub fn shipped_lines(row: &Row) -> Vec<(&'static str, &'static str)> {
-    let mut lines: Vec<_> = Values::shipped().with_origins().filter(|(key, ..)| row.matches(key)).collect();
+    let mut lines: Vec<_> =
+        Values::shipped().iter_with_origins().filter(|(key, ..)| row.matches(key)).collect();
     lines.sort_by_key(|(_, _, origin)| if let Origin::Line { line, .. } = origin { *line } else { 0 });
     lines.into_iter().map(|(key, value, _)| (key, value)).collect()
 }
 
 fn table_line(row: &Row) -> String {
-    let line = |(key, value)| if key == row.key { code(value) } else { code(&format!("{key} = {value}")) };
+    let line =
+        |(key, value)| if key == row.key { code_span(value) } else { code_span(&format!("{key} = {value}")) };
     let lines = shipped_lines(row);
     let shipped: Vec<String> = match lines[..] {
         [(_, first), ..] if lines.len() > 5 && lines.iter().all(|(_, value)| *value == first) => {
-            vec![format!("{} for each", code(first))]
+            vec![format!("{} for each", code_span(first))]
         }
         _ => lines.into_iter().map(line).collect(),
     };
-    let default = row.default.map(code).unwrap_or_default();
-    let applies = row.applies.word().replace('_', " ");
+    let default = row.default.map(code_span).unwrap_or_default();
+    let applies = row.applies.as_str().replace('_', " ");
     let cells =
-        [code(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
+        [code_span(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
 }
 
-/// Returns a section with a list of keys for each reason.
-fn lists(title: &str, is_in: impl Fn(Effect) -> bool) -> String {
+/// Returns a section of the page that lists the settings without an effect, grouped by reason.
+fn no_effect_section(title: &str, is_in: impl Fn(Effect) -> bool) -> String {
     let mut lists: Vec<(Effect, BTreeSet<String>, Vec<String>)> = Vec::new();
     // The telemetry plugin repeats keys of the core.
     let mut listed = BTreeSet::new();
@@ -134,7 +136,7 @@ fn lists(title: &str, is_in: impl Fn(Effect) -> bool) -> String {
         let (Effect::NoEffect(why) | Effect::Later(why)) = effect else { continue };
         let files: String = files.into_iter().collect();
         let text = format!("- **{why}**{files}: {}", keys.join(", "));
-        out.push_str(&wrapped(&text));
+        out.push_str(&wrap_list_entry(&text));
     }
     out
 }
@@ -142,22 +144,23 @@ fn lists(title: &str, is_in: impl Fn(Effect) -> bool) -> String {
 /// Returns `key = default`, and the shipped value if it differs.
 fn list_entry(row: &Row) -> String {
     let setting = match row.default {
-        Some(default) => code(&format!("{} = {default}", row.key)),
-        None => code(row.key),
+        Some(default) => code_span(&format!("{} = {default}", row.key)),
+        None => code_span(row.key),
     };
     let differing = shipped_lines(row).into_iter().filter(|(_, value)| Some(*value) != row.default);
-    let shipped: Vec<String> = differing.map(|(key, value)| chosen_words(row, key) + &code(value)).collect();
+    let shipped: Vec<String> =
+        differing.map(|(key, value)| placeholder_words(row, key) + &code_span(value)).collect();
     if shipped.is_empty() { setting } else { format!("{setting} (shipped: {})", shipped.join(", ")) }
 }
 
-/// Returns the words of `key` that stand for free words of the row, each with a blank behind it.
-fn chosen_words(row: &Row, key: &str) -> String {
+/// Returns the words of `key` that fill the row's placeholders, such as `$name`, each followed by a space.
+fn placeholder_words(row: &Row, key: &str) -> String {
     let pairs = row.key.split('.').zip(split_words(key));
     pairs.filter(|(declared, _)| declared.starts_with('$')).map(|(_, word)| format!("{word} ")).collect()
 }
 
 /// Breaks a list entry into lines, never inside of backticks.
-fn wrapped(text: &str) -> String {
+fn wrap_list_entry(text: &str) -> String {
     const WIDTH: usize = 140;
     let mut out = String::new();
     let mut width = 0;
@@ -176,8 +179,8 @@ fn wrapped(text: &str) -> String {
     out + "\n"
 }
 
-/// Formats a value as code. Long ones, such as lists of cipher suites, are cut.
-fn code(text: &str) -> String {
+/// Formats a value as a Markdown code span. Long values, such as lists of cipher suites, are truncated.
+fn code_span(text: &str) -> String {
     const LETTERS_MAX: usize = 90;
     let cut: String = text.chars().take(LETTERS_MAX).collect();
     let dots = if cut.len() < text.len() { "…" } else { "" };

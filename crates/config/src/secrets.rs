@@ -1,11 +1,11 @@
 //! Values as operators see them: without secrets.
 
-use crate::value::without_login;
+use crate::value::split_credentials;
 
 /// Text in place of a secret.
 pub const HIDDEN: &str = "******";
 
-/// Returns true if the name of a key says that its value may be a secret. So new keys are hidden without a further line.
+/// Returns whether a key's name suggests that its value is a secret. So new secret keys are hidden automatically.
 pub fn is_secret(key: &str) -> bool {
     const SECRETS: [&str; 7] = ["password", "passcode", "secret", "cookie", "token", "header", "credential"];
     const HARMLESS: [&str; 8] = [
@@ -48,12 +48,12 @@ pub fn is_secret_name(name: &str) -> bool {
         || name.ends_with("sig")
 }
 
-/// Hides a secret, also in a list of parameters and in the query of a URL, and removes user names and passwords from the URLs of a list.
-pub fn shown(key: &str, value: &str) -> String {
+/// Returns a value for display. Hides secrets, also in parameter lists and URL queries, and removes credentials from URLs.
+pub fn redacted_value(key: &str, value: &str) -> String {
     if is_secret(key) && !value.is_empty() {
         return HIDDEN.to_owned();
     }
-    // The fixed parameters of a web service are mostly its keys, under any name.
+    // The fixed parameters of a web service are usually API keys, under any name, so hide all of them.
     if key.ends_with(".params") {
         return hide_in_list(value, ',', |_| true);
     }
@@ -66,7 +66,7 @@ pub fn shown(key: &str, value: &str) -> String {
     // A password may contain a comma, so only a scheme begins the next URL.
     let parts: Vec<&str> = value.split(',').collect();
     let urls = parts.chunk_by(|_, next| !next.contains("://"));
-    urls.map(|url| hide_in_query(&without_login(&url.join(",")).0)).collect::<Vec<_>>().join(",")
+    urls.map(|url| hide_in_query(&split_credentials(&url.join(",")).0)).collect::<Vec<_>>().join(",")
 }
 
 fn hide_in_query(url: &str) -> String {
@@ -75,7 +75,8 @@ fn hide_in_query(url: &str) -> String {
     format!("{address}?{}", hide_in_list(query, '&', is_hidden))
 }
 
-/// Hides the values of `name=value` pairs, except placeholders such as `%c`. An item without a name is the rest of the value before it.
+/// Hides the values of `name=value` pairs, except placeholders such as `%c`. An item without `=` continues the previous
+/// value.
 fn hide_in_list(list: &str, separator: char, is_hidden: impl Fn(&str) -> bool) -> String {
     let is_placeholder =
         |value: &str| matches!(value.trim().as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic());
@@ -93,12 +94,11 @@ fn hide_in_list(list: &str, separator: char, is_hidden: impl Fn(&str) -> bool) -
     items.join(&separator.to_string())
 }
 
-/// Hides the secrets of a value in a message that may quote it, or an item of it.
-pub(crate) fn hide_in(message: &str, key: &str, value: &str) -> String {
-    value
-        .split(',')
-        .map(str::trim)
-        .fold(message.replace(value, &shown(key, value)), |text, item| text.replace(item, &shown(key, item)))
+/// Hides the secrets of `value` in a message that may quote the whole value or one of its list items.
+pub(crate) fn hide_secrets_in_message(message: &str, key: &str, value: &str) -> String {
+    value.split(',').map(str::trim).fold(message.replace(value, &redacted_value(key, value)), |text, item| {
+        text.replace(item, &redacted_value(key, item))
+    })
 }
 
 #[cfg(test)]
@@ -127,7 +127,7 @@ mod tests {
             ("web.hook.headers.x_site", "s3", HIDDEN),
             ("stomp.frame.max_headers", "10", "10"),
         ] {
-            assert_eq!(shown(key, value), expected);
+            assert_eq!(redacted_value(key, value), expected);
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Tells how a configuration without the shipped lines for sessions, such as one of EMQ X 4.4, can lose messages.
+//! Warns how a configuration without FlockMQ's shipped session settings, such as one from EMQ X 4.4, can lose messages.
 
 use std::collections::BTreeMap;
 
 use crate::settings::Settings;
-use crate::settings::zone::{Overflow, SessionDurability, Zone};
+use crate::settings::zone::{OverflowPolicy, SessionDurability, Zone};
 
 impl Settings {
-    /// Returns a line for each risk in the zones of the listeners, with its remedy. An explicit `memory` is a choice and has no line.
+    /// Returns a warning with a remedy for each message loss risk in the listeners' zones. An explicit `memory` gets none.
     pub fn session_risks(&self) -> Vec<String> {
         let zones: BTreeMap<&str, &Zone> =
             self.listeners.iter().map(|listener| (listener.zone.name.as_str(), &*listener.zone)).collect();
@@ -24,7 +24,7 @@ impl Settings {
         }
         for (name, zone) in zones {
             let is_replicated = zone.session_durability == SessionDurability::Quorum;
-            let refuses = zone.mqueue_overflow == Overflow::Refuse;
+            let refuses = zone.mqueue_overflow == OverflowPolicy::Refuse;
             if refuses && !is_replicated {
                 lines.push(format!(
                     "zone.{name}.mqueue_overflow = refuse has no effect without session_durability = quorum: a full queue drops its oldest message"

@@ -1,6 +1,6 @@
-//! The settings as structures with types and units, a file for each topic.
+//! The settings as typed structures, with one file for each topic.
 //!
-//! `None` means that a limit is off, or that the key has neither a line nor a default.
+//! `None` means that a limit is off, or that the key is not set and has no default.
 
 pub(crate) mod access;
 pub(crate) mod alarms;
@@ -63,11 +63,11 @@ pub struct Settings {
     pub files: Vec<String>,
     /// Warnings about probable mistakes, a line each.
     pub warnings: Vec<String>,
-    /// `node.*`.
+    /// The settings `node.*`.
     pub node: Node,
-    /// `cluster.*`.
+    /// The settings `cluster.*`.
     pub cluster: Cluster,
-    /// `log.*`.
+    /// The settings `log.*`.
     pub log: Log,
     /// `zone.*` with `mqtt.*`: all zones by name, and `""` for listeners without a zone.
     pub zones: BTreeMap<String, Arc<Zone>>,
@@ -75,50 +75,50 @@ pub struct Settings {
     pub listeners: Vec<Listener>,
     /// The gateways whose plugins are loaded.
     pub gateways: Vec<Gateway>,
-    /// `crl_cache_*`.
+    /// The settings `crl_cache_*` for certificate revocation lists.
     pub revocation: RevocationPace,
-    /// `broker.*`.
+    /// The settings `broker.*`.
     pub broker: Broker,
     /// `acl_file`, `acl_cache_*`, `enable_acl_cache`, `flapping_detect_policy`, `auth.user.*`, `auth.client.*`.
     pub access: Access,
     /// `auth.*` of the back ends, `auth_order`, `acl_order`.
     pub back_ends: BackEnds,
-    /// `exhook.*`; `None`: the plugin is off.
+    /// The settings `exhook.*`; `None` if the plugin is off.
     pub exhook: Option<ExHook>,
-    /// `retainer.*`.
+    /// The settings `retainer.*`.
     pub retainer: Retainer,
     /// `module.*`, and the lists of modules and plugins.
     pub modules: Modules,
-    /// `rule_engine.*`.
+    /// The settings `rule_engine.*`.
     pub rule_engine: RuleEngine,
-    /// `opentelemetry.*`; `None`: nothing is sent.
+    /// The settings `opentelemetry.*`; `None` if no telemetry is exported.
     pub opentelemetry: Option<OpenTelemetry>,
-    /// `bridge.mqtt.*`.
+    /// The MQTT bridges, from `bridge.mqtt.*`.
     pub bridges: Vec<bridge::Bridge>,
-    /// `web.hook.*`.
+    /// The settings `web.hook.*`.
     pub web_hook: WebHook,
-    /// `alarm.*`.
+    /// The settings `alarm.*`.
     pub alarms: Alarms,
-    /// `None`: there are no backups on a schedule.
+    /// The settings for scheduled backups; `None` if they are off.
     pub backups: Option<Backups>,
-    /// `os_mon.*`.
+    /// The alarm thresholds for the host, from `os_mon.*`.
     pub host_alarms: HostAlarms,
     /// `management.*` and `dashboard.*`.
     pub management: Management,
-    /// All lines and variables as text.
+    /// The raw text of all configured values.
     pub values: Values,
-    /// The sources of these values.
+    /// The sources of `values`: files, cluster-wide values and environment variables.
     pub layers: Layers,
 }
 
 impl Settings {
-    /// Reads all topics. The caller adds the files, the layers and the warnings.
+    /// Reads all groups of settings. The caller fills in `files`, `layers` and `warnings`.
     pub(crate) fn read(reader: &Reader, environment: &Environment, running: Option<&Modules>) -> Settings {
-        let zones = zone::zones(reader, listener::zone_names(reader.values));
-        let mut listeners = listener::listeners(reader, &zones);
+        let zones = zone::read_zones(reader, listener::zone_names(reader.values));
+        let mut listeners = listener::read_listeners(reader, &zones);
         let modules = Modules::read(reader, environment, running);
-        let mut gateways = gateways::gateways(reader, &modules.plugins, &zones);
-        for psk in each_tls(&mut listeners, &mut gateways).filter_map(|tls| tls.psk.as_mut()) {
+        let mut gateways = gateways::read_gateways(reader, &modules.plugins, &zones);
+        for psk in tls_settings_mut(&mut listeners, &mut gateways).filter_map(|tls| tls.psk.as_mut()) {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
         if zones.values().all(|zone| zone.session_durability != crate::SessionDurability::Quorum) {
@@ -127,7 +127,7 @@ impl Settings {
                 .iter()
                 .filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
             promises.for_each(|(key, _)| {
-                reader.invalid(key, "at_least_once needs mqtt.session_durability = quorum")
+                reader.report_invalid(key, "at_least_once needs mqtt.session_durability = quorum")
             });
         }
         let exhook = modules.plugins.is_on("emqx_exhook").then(|| ExHook::read(reader));
@@ -135,12 +135,12 @@ impl Settings {
             root: reader.root.to_owned(),
             files: Vec::new(),
             warnings: Vec::new(),
-            node: Node::read(reader, reader.values.text("cluster.proto_dist"), environment.epmd()),
+            node: Node::read(reader, reader.values.text("cluster.proto_dist"), environment.epmd_port()),
             cluster: Cluster::read(reader),
             log: Log::read(reader),
             backups: Some(Backups::read(reader)).filter(|backups| !backups.interval.is_zero()),
             revocation: RevocationPace::read(reader),
-            bridges: bridge::bridges(reader),
+            bridges: bridge::read_bridges(reader),
             broker: Broker::read(reader),
             rule_engine: RuleEngine::read(reader),
             access: Access::read(reader),
@@ -171,16 +171,16 @@ impl Settings {
         self.listeners.iter().chain(self.gateways.iter().flat_map(|gateway| &gateway.listeners))
     }
 
-    /// Returns the addresses on which this node may listen for its peers; it uses the first free one. In ekka mode there is one address, with a
-    /// port that depends on the node name, see [`port_offset`].
+    /// Returns the addresses on which this node may listen for its peers; it uses the first free one. Without epmd (ekka
+    /// mode) there is one address, whose port depends on the node name: see [`port_offset`].
     pub fn peer_addresses(&self) -> impl Iterator<Item = SocketAddr> {
         let by_name = 4370 + port_offset(&self.node.name);
         let (first, last) = if self.node.epmd.is_some() { self.node.dist_listen } else { (by_name, by_name) };
         (first..=last).map(|port| SocketAddr::new(self.node.dist_use_interface, port))
     }
 
-    /// Returns the directory of the certificates that the first start creates, `etc/certs`, under all names that settings may have for
-    /// it: in a package `etc` is a link, and the settings name its target.
+    /// Returns all paths of `etc/certs`, where the first start creates certificates. In a package `etc` is a symbolic link,
+    /// and the settings name its target.
     pub fn certificate_dirs(&self) -> Vec<PathBuf> {
         let etc = self.root.join("etc");
         let target = fs::canonicalize(&etc).ok();
@@ -191,7 +191,7 @@ impl Settings {
     pub fn take_certificates_from(&mut self, dir: &Path) {
         self.layers.certificate_dir = Some(dir.to_owned());
         let usual = self.certificate_dirs();
-        for tls in each_tls(&mut self.listeners, &mut self.gateways) {
+        for tls in tls_settings_mut(&mut self.listeners, &mut self.gateways) {
             let own = tls.certificates.iter_mut().flat_map(|(certificate, key)| [certificate, key]);
             for path in own.chain(&mut tls.cacertfile) {
                 if let Some(name) = usual.iter().find_map(|usual| path.strip_prefix(usual).ok()) {
@@ -202,7 +202,7 @@ impl Settings {
     }
 }
 
-fn each_tls<'a>(
+fn tls_settings_mut<'a>(
     listeners: &'a mut [Listener],
     gateways: &'a mut [Gateway],
 ) -> impl Iterator<Item = &'a mut ListenerTls> {

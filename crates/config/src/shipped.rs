@@ -1,4 +1,4 @@
-//! The distributed configuration, which is part of the program: a program alone in a directory runs with it.
+//! The shipped configuration files, compiled into the program, so that the executable can run without an installation.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ macro_rules! shipped {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../../release/", $path)))),*] };
 }
 
-/// Each distributed file with its text. Paths start at the root of an installation.
+/// The path and the text of each shipped file. Paths are relative to the root of an installation.
 pub const FILES: &[(&str, &str)] = shipped! {
     "etc/acl.conf"
     "etc/emqx.conf"
@@ -42,8 +42,8 @@ pub fn is_used_in(root: &Path) -> bool {
     !root.join("etc").exists() && !root.join("bin").exists()
 }
 
-/// Returns the text that replaces a missing file; `None` if a node needs the file itself.
-pub(crate) fn in_place_of(file: &Path) -> Option<&'static str> {
+/// Returns the built-in text for a missing file; `None` if the file must exist on disk.
+pub(crate) fn fallback_text(file: &Path) -> Option<&'static str> {
     let (path, text) = FILES.iter().find(|(path, _)| file.ends_with(path))?;
     let root = file.ancestors().nth(Path::new(path).components().count())?;
     is_used_in(root).then_some(text)

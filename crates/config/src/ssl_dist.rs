@@ -4,21 +4,21 @@
 use std::path::{Path, PathBuf};
 
 use crate::erlang_term::{self, Term};
-use crate::foreign_file::{self, Expected};
+use crate::foreign_file::{self, ExpectedFormat};
 use crate::text_file;
 
 /// TLS options of both sides of a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DistTls {
     /// Options for links that peers open.
-    pub server: DistSide,
+    pub server: DistTlsOptions,
     /// Options for links that this node opens.
-    pub client: DistSide,
+    pub client: DistTlsOptions,
 }
 
-/// TLS options of one side of a link. Others in the file, such as `secure_renegotiate`, have no effect.
+/// TLS options of one side of a link. Other options in the file, such as `secure_renegotiate`, have no effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct DistSide {
+pub struct DistTlsOptions {
     /// File of the certificate and its chain.
     pub certfile: Option<PathBuf>,
     /// File of the private key.
@@ -41,7 +41,7 @@ pub fn read(path: &Path, root: &Path) -> Result<DistTls, String> {
     let shown = path.display();
     let text =
         text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    let foreign = || foreign_file::explain(text.as_bytes(), Expected::Terms);
+    let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms);
     parse(&text, root).map_err(|why| format!("{shown}: {}", foreign().unwrap_or(why)))
 }
 
@@ -52,13 +52,13 @@ fn parse(text: &str, root: &Path) -> Result<DistTls, String> {
     };
     let mut found = DistTls::default();
     for entry in sides {
-        let (name, value) = pair(entry)?;
+        let (name, value) = as_name_and_value(entry)?;
         let Term::List(options) = value else {
             return Err(format!("{name} must have a list of options"));
         };
         match name {
-            "server" => found.server = side(name, options, root)?,
-            "client" => found.client = side(name, options, root)?,
+            "server" => found.server = parse_side_options(name, options, root)?,
+            "client" => found.client = parse_side_options(name, options, root)?,
             other => return Err(format!("{other} is neither server nor client")),
         }
     }
@@ -73,18 +73,20 @@ fn parse(text: &str, root: &Path) -> Result<DistTls, String> {
     Ok(found)
 }
 
-fn side(name: &str, options: &[Term], root: &Path) -> Result<DistSide, String> {
-    let mut side = DistSide::default();
+fn parse_side_options(name: &str, options: &[Term], root: &Path) -> Result<DistTlsOptions, String> {
+    let mut side = DistTlsOptions::default();
     for option in options {
-        let (key, value) = pair(option)?;
+        let (key, value) = as_name_and_value(option)?;
         let wrong = || format!("{name}: {key} cannot be {value}");
         match key {
-            "certfile" => side.certfile = Some(root.join(text(value).ok_or_else(wrong)?)),
-            "keyfile" => side.keyfile = Some(root.join(text(value).ok_or_else(wrong)?)),
-            "cacertfile" => side.cacertfile = Some(root.join(text(value).ok_or_else(wrong)?)),
-            "verify" => side.verify_peer = choice(value, "verify_peer", "verify_none").ok_or_else(wrong)?,
+            "certfile" => side.certfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
+            "keyfile" => side.keyfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
+            "cacertfile" => side.cacertfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
+            "verify" => {
+                side.verify_peer = atom_as_bool(value, "verify_peer", "verify_none").ok_or_else(wrong)?
+            }
             "fail_if_no_peer_cert" => {
-                side.fail_if_no_peer_cert = choice(value, "true", "false").ok_or_else(wrong)?;
+                side.fail_if_no_peer_cert = atom_as_bool(value, "true", "false").ok_or_else(wrong)?;
             }
             "depth" => match value {
                 Term::Integer(depth) => side.depth = Some(u8::try_from(*depth).map_err(|_| wrong())?),
@@ -100,7 +102,7 @@ fn side(name: &str, options: &[Term], root: &Path) -> Result<DistSide, String> {
     Ok(side)
 }
 
-fn pair(term: &Term) -> Result<(&str, &Term), String> {
+fn as_name_and_value(term: &Term) -> Result<(&str, &Term), String> {
     match term {
         Term::Tuple(parts) => match parts.as_slice() {
             [Term::Atom(name), value] => Ok((name, value)),
@@ -110,7 +112,7 @@ fn pair(term: &Term) -> Result<(&str, &Term), String> {
     }
 }
 
-fn text(term: &Term) -> Option<&str> {
+fn as_text(term: &Term) -> Option<&str> {
     match term {
         Term::Text(text) => Some(text),
         Term::Binary(bytes) => std::str::from_utf8(bytes).ok(),
@@ -118,7 +120,7 @@ fn text(term: &Term) -> Option<&str> {
     }
 }
 
-fn choice(term: &Term, yes: &str, no: &str) -> Option<bool> {
+fn atom_as_bool(term: &Term, yes: &str, no: &str) -> Option<bool> {
     match term {
         Term::Atom(word) if word == yes => Some(true),
         Term::Atom(word) if word == no => Some(false),

@@ -7,26 +7,26 @@ use crate::emqx5;
 use crate::groups::{all_rows, rows_of};
 use crate::table::{Row, split_words};
 
-/// Returns the three keys of the group with the smallest edit distance to `key`. Among equal ones the first declared wins.
-pub(crate) fn nearest(key: &str, group: &str) -> Vec<String> {
-    ranked(key, rows_of(group)).into_iter().map(|(_, candidate)| candidate).collect()
+/// Returns the three keys of the group with the smallest edit distance to `key`. Ties go to the key declared first.
+pub(crate) fn nearest_keys(key: &str, group: &str) -> Vec<String> {
+    three_nearest_keys(key, rows_of(group)).into_iter().map(|(_, candidate)| candidate).collect()
 }
 
-/// Returns the sentence that follows the message about an unknown key, with its leading full stop. It may be empty.
+/// Returns the hint to append to the error about an unknown key. The hint starts with a full stop, or is empty.
 pub(crate) fn hint(key: &str, name: impl Fn(&str) -> String) -> String {
-    let in_4 = emqx5::name_in_4(key);
-    if let Some(advice) = in_4.as_deref().and_then(emqx5::other_values) {
+    let in_4 = emqx5::emqx4_key_for(key);
+    if let Some(advice) = in_4.as_deref().and_then(emqx5::different_values_advice) {
         return format!(". {advice}");
     }
-    let near = in_4.or_else(|| nearest_of_all(key));
+    let near = in_4.or_else(|| unambiguous_correction(key));
     near.map(|near| format!(". Did you mean {}?", name(&near))).unwrap_or_default()
 }
 
 /// Returns the key that a user has meant, if that is certain: both have the same letters between other separators, or only one key
 /// differs by a typing error in one word. A wrong suggestion is worse than none, as users follow it.
-fn nearest_of_all(key: &str) -> Option<String> {
-    with_dots(key).or_else(|| {
-        let candidates: BTreeSet<String> = all_rows().map(|row| filled_in(row, key)).collect();
+fn unambiguous_correction(key: &str) -> Option<String> {
+    key_with_dots_restored(key).or_else(|| {
+        let candidates: BTreeSet<String> = all_rows().map(|row| fill_placeholders(row, key)).collect();
         let mut fitting = candidates.into_iter().filter(|it| !it.contains('$') && is_mistyped(key, it));
         fitting.next().filter(|_| fitting.next().is_none())
     })
@@ -44,21 +44,22 @@ fn is_mistyped(typed: &str, key: &str) -> bool {
     let differing: Vec<_> = typed.iter().zip(&meant).filter(|(typed, meant)| typed != meant).collect();
     let (&[(word, other)], true) = (&differing[..], typed.len() == meant.len()) else { return false };
     let is_plural_of = |one: &str, more: &str| one.len() > 4 && more.strip_suffix('s') == Some(one);
-    // A word of other keys is no typing error: `min` does not mean `max`, nor `mysql` `pgsql`.
+    // A word that occurs in other keys is not a typo: `min` does not mean `max`, and `mysql` does not mean `pgsql`.
     let edits_max = (other.len() / 4).min(2);
-    let is_near = !WORDS.contains(word) && (distance(word, other, 3) <= edits_max || is_swapped(word, other));
+    let is_near = !WORDS.contains(word)
+        && (edit_distance(word, other, 3) <= edits_max || has_swapped_letters(word, other));
     is_near || is_plural_of(word, other) || is_plural_of(other, word)
 }
 
 /// True if two neighbouring letters have changed places.
-fn is_swapped(typed: &str, word: &str) -> bool {
+fn has_swapped_letters(typed: &str, word: &str) -> bool {
     let Some(at) = typed.bytes().zip(word.bytes()).position(|(a, b)| a != b) else { return false };
     matches!((&typed.as_bytes()[at..], &word.as_bytes()[at..]), ([a, b, rest @ ..], [c, d, same @ ..]) if (a, b, rest) == (d, c, same))
 }
 
-/// Returns the key that differs from `key` only by dots in place of underscores. Variables often have one underscore where two would
-/// stand for a dot.
-fn with_dots(key: &str) -> Option<String> {
+/// Returns the known key that differs from `key` only by dots in place of underscores. Users often write one underscore in
+/// an environment variable where a dot needs two.
+fn key_with_dots_restored(key: &str) -> Option<String> {
     let flat = |text: &str| text.replace('.', "_");
     let found = all_rows().filter_map(|row| {
         let Some((head, rest)) = row.key.split_once('$') else {
@@ -67,7 +68,7 @@ fn with_dots(key: &str) -> Option<String> {
         let tail = rest.find('.').map_or("", |at| &rest[at..]);
         let flat_key = flat(key);
         let name = flat_key.strip_prefix(&flat(head))?.strip_suffix(&flat(tail))?;
-        // Otherwise each unknown setting of a listener would pass for the name of a new one.
+        // The name must be one word, or each unknown setting of a listener would look like the name of a new listener.
         let is_one_word = !name.contains('_') || split_words(key).any(|word| word == name);
         let fits = is_one_word && !name.is_empty() && !tail.contains('$');
         fits.then(|| (head.len() + tail.len(), format!("{head}{name}{tail}")))
@@ -76,12 +77,12 @@ fn with_dots(key: &str) -> Option<String> {
     found.max_by_key(|(fixed, _)| *fixed).map(|(_, key)| key)
 }
 
-fn ranked<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, String)> {
+fn three_nearest_keys<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
-    for candidate in rows.map(|row| filled_in(row, key)) {
+    for candidate in rows.map(|row| fill_placeholders(row, key)) {
         // With this limit most comparisons stop early.
         let limit = found.get(2).map_or(usize::MAX, |(third, _)| *third);
-        let distance = distance(key, &candidate, limit);
+        let distance = edit_distance(key, &candidate, limit);
         if distance < limit && found.iter().all(|(_, known)| *known != candidate) {
             let at = found.partition_point(|(known, _)| *known <= distance);
             found.insert(at, (distance, candidate));
@@ -91,8 +92,8 @@ fn ranked<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, Str
     found
 }
 
-/// Returns the row's key with its free words replaced by those of `key`, if both have the same number of words.
-fn filled_in(row: &Row, key: &str) -> String {
+/// Returns the row's key with its `$name` placeholders filled from `key`, if both have the same number of words.
+fn fill_placeholders(row: &Row, key: &str) -> String {
     let words: Vec<&str> = split_words(key).collect();
     let mine: Vec<&str> = row.key.split('.').collect();
     if words.len() != mine.len() {
@@ -106,15 +107,15 @@ fn filled_in(row: &Row, key: &str) -> String {
     filled.join(".")
 }
 
-/// Returns the one of these words that `typed` is probably a misspelling of.
+/// Returns the word in `words` of which `typed` is probably a misspelling.
 pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let limit = (typed.len() / 2).min(3);
-    let (edits, word) = words.map(|word| (distance(typed, word, limit + 1), word)).min()?;
+    let (edits, word) = words.map(|word| (edit_distance(typed, word, limit + 1), word)).min()?;
     (edits <= limit).then_some(word)
 }
 
-/// Returns the number of letters to insert, delete or change. It stops at `limit`.
-fn distance(a: &str, b: &str, limit: usize) -> usize {
+/// Returns the edit distance: the number of letters to insert, delete or change. The computation stops at `limit`.
+fn edit_distance(a: &str, b: &str, limit: usize) -> usize {
     // A very long key is not a typing error, and comparing it would take long.
     if a.len() > 256 {
         return a.len();
@@ -142,20 +143,20 @@ mod tests {
 
     #[test]
     fn distance_counts_edits() {
-        assert_eq!(distance("kitten", "sitting", 9), 3);
-        assert_eq!(distance("", "abc", 9), 3);
-        assert_eq!(distance("abc", "abc", 9), 0);
-        assert_eq!(distance("kitten", "sitting", 2), 2, "stops at the limit");
+        assert_eq!(edit_distance("kitten", "sitting", 9), 3);
+        assert_eq!(edit_distance("", "abc", 9), 3);
+        assert_eq!(edit_distance("abc", "abc", 9), 0);
+        assert_eq!(edit_distance("kitten", "sitting", 2), 2, "stops at the limit");
     }
 
     #[test]
     fn a_mistyped_key_finds_the_right_one_first() {
-        assert_eq!(nearest("cluster.autohael", "core")[0], "cluster.autoheal");
+        assert_eq!(nearest_keys("cluster.autohael", "core")[0], "cluster.autoheal");
         assert_eq!(
-            nearest("listener.tcp.external.max_conections", "core")[0],
+            nearest_keys("listener.tcp.external.max_conections", "core")[0],
             "listener.tcp.external.max_connections"
         );
-        assert_eq!(nearest("x", "core").len(), 3);
+        assert_eq!(nearest_keys("x", "core").len(), 3);
         for (mistyped, meant) in [
             ("listener_tcp_external", "listener.tcp.external"),
             ("listener_tcp_external_backlog", "listener.tcp.external.backlog"),
@@ -163,7 +164,7 @@ mod tests {
             ("node.data.dir", "node.data_dir"),
             ("acl.nomatch", "acl_nomatch"),
         ] {
-            assert_eq!(nearest_of_all(mistyped).as_deref(), Some(meant));
+            assert_eq!(unambiguous_correction(mistyped).as_deref(), Some(meant));
         }
     }
 
@@ -182,7 +183,7 @@ mod tests {
             ("auth.redis.username_field", None),
             ("mqtt.max_clients", None),
         ] {
-            assert_eq!(nearest_of_all(typed).as_deref(), meant, "{typed}");
+            assert_eq!(unambiguous_correction(typed).as_deref(), meant, "{typed}");
         }
     }
 }

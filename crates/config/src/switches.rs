@@ -7,19 +7,19 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::erlang_term::{self, Term, quote_atom};
-use crate::foreign_file::{self, Expected};
+use crate::foreign_file::{self, ExpectedFormat};
 
-/// Names that are on even if their list says `false`, until a command unloads them. They have no effect while nobody uses them.
+/// Modules and plugins that are on even if listed as `false`, until a command unloads them. Unused, they have no effect.
 const ON_BY_DEFAULT: &[&str] =
     &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
 
-/// The file of a list of modules or plugins.
+/// The file that lists which modules or plugins are enabled.
 #[derive(Debug, Clone)]
 pub struct SwitchFile {
     /// The setting that names the file.
     pub(crate) key: String,
     pub path: PathBuf,
-    /// The path as the settings have it, for messages.
+    /// The path as written in the settings, for error messages.
     pub shown: String,
     pub(crate) shipped: &'static [(&'static str, bool)],
     /// Names that an environment variable switches on, whatever the file says.
@@ -37,10 +37,12 @@ impl SwitchFile {
                 format!(
                     "{}: {}",
                     self.shown,
-                    foreign_file::explain(text.as_bytes(), Expected::Terms).unwrap_or(why)
+                    foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
                 )
             }),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Switches::of(self.shipped)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                Ok(Switches::from_entries(self.shipped))
+            }
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
@@ -49,49 +51,52 @@ impl SwitchFile {
     ///
     /// # Errors
     /// As for [`SwitchFile::read`].
-    pub fn text_after(&self, name: &str, switch: Switch) -> Result<Option<String>, String> {
+    pub fn text_after_change(&self, name: &str, switch: Switch) -> Result<Option<String>, String> {
         let mut all = self.read()?;
         let is_listed_so = if switch == Switch::On { all.is_listed_on(name) } else { !all.is_on(name) };
         if is_listed_so {
             return Ok(None);
         }
-        // The names of the variable keep their position before the new one, as the order of the list is the order of authentication.
+        // Names forced by the environment variable stay before the new name, as the list order is the order of
+        // authentication.
         for forced in &self.forced {
             if all.find(forced).is_none() {
                 all.set(forced, Switch::Off);
             }
         }
-        all.change(name, switch);
+        all.set_and_move_to_end(name, switch);
         Ok(Some(all.to_string()))
     }
 }
 
-/// The state of a name in a list.
+/// The state of a module or plugin in its list file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Switch {
     On,
     /// `false`, which has no effect on the names that are on by default.
     Off,
-    /// Off by a command.
+    /// Switched off by an unload command.
     Unloaded,
 }
 
-/// The entries of a list in their order, each name once.
+/// The modules or plugins of a list file with their states, in file order. Each name occurs once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Switches(Vec<(String, Switch)>);
 
 impl Switches {
-    pub(crate) fn of(entries: &[(&str, bool)]) -> Switches {
+    pub(crate) fn from_entries(entries: &[(&str, bool)]) -> Switches {
         let entry = |&(name, on): &(&str, bool)| (name.to_owned(), if on { Switch::On } else { Switch::Off });
         Switches(entries.iter().map(entry).collect())
     }
 
     fn parse(text: &str) -> Result<Switches, String> {
         let mut all = Switches::default();
-        for (name, on) in erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(entry) {
+        for (name, on) in
+            erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(parse_entry)
+        {
             let switch = match on {
                 true => Switch::On,
-                false if text.contains(&line(&name, Switch::Unloaded)) => Switch::Unloaded,
+                false if text.contains(&format_entry(&name, Switch::Unloaded)) => Switch::Unloaded,
                 false => Switch::Off,
             };
             all.set(&name, switch);
@@ -108,23 +113,23 @@ impl Switches {
         }
     }
 
-    /// True if the name has an entry with `true`. Only those are on in 4.4.
+    /// True if the name is listed with `true`. In EMQ X 4.4 only such names are on.
     pub fn is_listed_on(&self, name: &str) -> bool {
         self.find(name) == Some(Switch::On)
     }
 
-    /// The names with `true`, in their order.
-    pub fn listed_on(&self) -> impl Iterator<Item = &str> {
+    /// The names that are listed with `true`, in list order.
+    pub fn enabled_names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter(|(_, switch)| *switch == Switch::On).map(|(name, _)| name.as_str())
     }
 
-    /// Loads or unloads a name. It moves to the end of the list, as in 4.4.
-    pub fn change(&mut self, name: &str, switch: Switch) {
+    /// Loads or unloads a module or plugin, and moves its entry to the end of the list, as in EMQ X 4.4.
+    pub fn set_and_move_to_end(&mut self, name: &str, switch: Switch) {
         self.0.retain(|(known, _)| known != name);
         self.0.push((name.to_owned(), switch));
     }
 
-    /// Sets an entry, which keeps its position.
+    /// Sets the state of a name without moving its entry. A new name is appended.
     pub(crate) fn set(&mut self, name: &str, switch: Switch) {
         match self.0.iter_mut().find(|(known, _)| known == name) {
             Some(entry) => entry.1 = switch,
@@ -139,18 +144,18 @@ impl Switches {
 
 impl fmt::Display for Switches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(name, switch)| writeln!(f, "{}", line(name, *switch)))
+        self.0.iter().try_for_each(|(name, switch)| writeln!(f, "{}", format_entry(name, *switch)))
     }
 }
 
-/// The mark of an unloaded name is a comment, so that 4.4 can still read the file.
-fn line(name: &str, switch: Switch) -> String {
+/// Formats one entry. An unloaded name is marked by an Erlang comment, so that EMQ X 4.4 can still read the file.
+fn format_entry(name: &str, switch: Switch) -> String {
     let mark = if switch == Switch::Unloaded && ON_BY_DEFAULT.contains(&name) { " % unloaded" } else { "" };
     format!("{{{}, {}}}.{mark}", quote_atom(name), switch == Switch::On)
 }
 
 /// Reads `{name, true}`, or the name alone, the form of older versions.
-fn entry(term: &Term) -> Option<(String, bool)> {
+fn parse_entry(term: &Term) -> Option<(String, bool)> {
     match term {
         Term::Atom(name) => Some((name.clone(), true)),
         Term::Tuple(parts) => match parts.as_slice() {
@@ -175,11 +180,11 @@ mod tests {
             shipped: &[("z", true), ("a", true)],
             forced: BTreeSet::from(["forced".to_owned()]),
         };
-        assert_eq!(file.text_after("z", Switch::On), Ok(None));
-        let text = file.text_after("My-plugin", Switch::On).expect("a list").expect("a change");
+        assert_eq!(file.text_after_change("z", Switch::On), Ok(None));
+        let text = file.text_after_change("My-plugin", Switch::On).expect("a list").expect("a change");
         assert_eq!(text, "{z, true}.\n{a, true}.\n{forced, false}.\n{'My-plugin', true}.\n");
         std::fs::write(&file.path, text).expect("a file");
-        assert!(file.read().expect("a list").listed_on().eq(["z", "a", "My-plugin"]));
+        assert!(file.read().expect("a list").enabled_names().eq(["z", "a", "My-plugin"]));
         std::fs::write(&file.path, "{a").expect("a file");
         assert!(file.read().is_err_and(|why| why.starts_with("loaded_plugins: line 1")));
     }
@@ -189,7 +194,7 @@ mod tests {
         let name = "emqx_auth_mnesia";
         let mut all = Switches::parse("{emqx_auth_mnesia, false}.").expect("a list");
         assert!(all.is_on(name) && !all.is_listed_on(name));
-        all.change(name, Switch::Unloaded);
+        all.set_and_move_to_end(name, Switch::Unloaded);
         assert!(!Switches::parse(&all.to_string()).expect("a list").is_on(name));
     }
 }

@@ -46,8 +46,8 @@ macro_rules! settings {
         }
     )*};
 
-    (@value $reader:ident, $convert:expr, [$($row:tt)*]) => { $reader.one($crate::table::rows!($($row)*;), $convert) };
-    (@value $reader:ident, $combine:expr, {$($rows:tt)*}) => { $reader.several($crate::table::rows!($($rows)*), $combine) };
+    (@value $reader:ident, $convert:expr, [$($row:tt)*]) => { $reader.read_one($crate::table::rows!($($row)*;), $convert) };
+    (@value $reader:ident, $combine:expr, {$($rows:tt)*}) => { $reader.read_combined($crate::table::rows!($($rows)*), $combine) };
     (@value $reader:ident, $value:expr) => { $value };
 
     (@rows [$($doc:literal)*] [$($row:tt)*]) => { $crate::table::rows!((APPLIES) $(#[doc = $doc])* $($row)*;) };
@@ -89,18 +89,18 @@ pub(crate) struct Row {
     pub kind: Kind,
     /// Value if no line sets the key.
     pub default: Option<&'static str>,
-    /// The key that counts for all zones without a line of their own.
+    /// The fallback key, which applies to all zones that do not set this key themselves.
     pub general_key: Option<&'static str>,
     pub general_default: Option<&'static str>,
-    /// A rule that a line must meet even if nothing reads it. With a general key it is the rule of that key.
+    /// A validation that runs even if nothing reads the setting. If the row has a `general_key`, it validates that key.
     pub check: Option<Check>,
     pub effect: Effect,
     pub applies: Applies,
-    /// The description. A setting without an effect has none.
+    /// The description for users. Empty for a setting without an effect.
     pub doc: &'static str,
 }
 
-/// Returns the reason if a text of the right kind is invalid.
+/// A validation function: returns the reason if a value of the right type is invalid.
 type Check = fn(&str) -> Option<String>;
 
 impl Row {
@@ -198,24 +198,24 @@ pub(crate) enum Kind {
 /// Effect of a setting in FlockMQ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It works as described.
+    /// The setting works as described.
     Works,
-    /// It is accepted and never has an effect; the text is the reason.
+    /// The setting is accepted but never has an effect; the text gives the reason.
     NoEffect(&'static str),
-    /// It is accepted and has no effect in this version; the text names the missing feature.
+    /// The setting is accepted but has no effect in this version; the text names the missing feature.
     Later(&'static str),
 }
 
 /// The time at which a running node uses a new value (ADR 0048).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applies {
-    /// At once, also for connected clients and absent sessions.
+    /// At once, also for connected clients and offline sessions.
     AtOnce,
     /// At once, but an MQTT 5.0 connection keeps the value that its CONNACK has announced.
     UnlessAnnounced,
     /// At once, but a connection with a replicated session keeps its value.
     UnlessReplicated,
-    /// For each connection from now on.
+    /// Only for connections that are opened after the change.
     NewConnections,
     /// After a restart.
     Restart,
@@ -227,8 +227,8 @@ impl Applies {
         self != Applies::Restart
     }
 
-    /// Returns the word in listings.
-    pub fn word(self) -> &'static str {
+    /// Returns the name that listings of settings show.
+    pub fn as_str(self) -> &'static str {
         match self {
             Applies::AtOnce => "at_once",
             Applies::UnlessAnnounced => "unless_announced",

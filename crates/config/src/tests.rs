@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::*;
-use crate::groups::{GROUPS, declared, rows_of};
+use crate::groups::{GROUPS, find_declaration, rows_of};
 use crate::reader::Reader;
 use crate::reference::shipped_lines;
 
@@ -33,7 +33,7 @@ impl Installation {
     }
 
     fn load(&self, variables: &[(&str, &str)]) -> Result<Settings, Problems> {
-        load(self.dir.path(), &Environment::of(variables.iter().copied()))
+        load(self.dir.path(), &Environment::from_pairs(variables.iter().copied()))
     }
 
     fn settings(&self, variables: &[(&str, &str)]) -> Settings {
@@ -87,7 +87,7 @@ fn every_shipped_value_has_the_type_of_its_row() {
 fn used_keys(root: &Path, values: &Values) -> BTreeSet<&'static str> {
     let reader = Reader::new(root, values, Vec::new());
     Settings::read(&reader, &Environment::default(), None);
-    reader.findings.take().keys.iter().filter_map(|key| Some(declared(key)?.1.key)).collect()
+    reader.findings.take().keys.iter().filter_map(|key| Some(find_declaration(key)?.1.key)).collect()
 }
 
 #[test]
@@ -191,7 +191,10 @@ fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
         (zone.name.as_str(), zone.max_inflight, zone.max_awaiting_rel),
         ("external", Some(32), Some(100))
     );
-    assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (Anonymous::Allow, true, true));
+    assert_eq!(
+        (zone.allow_anonymous, zone.enable_acl, zone.enable_ban),
+        (AnonymousPolicy::Allow, true, true)
+    );
     assert_eq!(zone.mqueue_default_priority, DefaultPriority::Highest);
     let durable = Zone {
         session_durability: crate::SessionDurability::Quorum,
@@ -270,7 +273,7 @@ fn an_empty_file_gives_the_defaults() {
     assert_eq!(format!("{:?}", settings.node.cookie), "******");
     assert_eq!(settings.listeners.len(), 0);
     assert_eq!(settings.zones[""].max_packet_size, Some(1 << 20));
-    assert_eq!(settings.zones[""].allow_anonymous, Anonymous::Deny);
+    assert_eq!(settings.zones[""].allow_anonymous, AnonymousPolicy::Deny);
     assert_eq!(settings.node.max_memory, MemoryLimit::Share);
     let addresses: Vec<_> = settings.peer_addresses().map(|a| a.to_string()).collect();
     assert_eq!(addresses, ["0.0.0.0:4370"]);
@@ -567,7 +570,10 @@ fn zones_fall_back_to_the_settings_for_all_zones() {
     assert_eq!((a.max_topic_levels, b.max_topic_levels), (None, Some(7)));
     assert_eq!((a.max_topic_alias, a.retain_available), (9, false));
     assert_eq!(a.mqueue_priorities, [("x/1".to_owned(), 10), ("y".to_owned(), 2)]);
-    assert_eq!((a.allow_anonymous, bare.allow_anonymous), (Anonymous::QuickDeny, Anonymous::Allow));
+    assert_eq!(
+        (a.allow_anonymous, bare.allow_anonymous),
+        (AnonymousPolicy::QuickDeny, AnonymousPolicy::Allow)
+    );
     assert_eq!(settings.listeners[0].zone.name, "b");
     assert_eq!(settings.listeners[1].zone.name, "");
     assert_eq!(settings.listeners[1].address.to_string(), "/run/x.sock");

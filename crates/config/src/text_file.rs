@@ -8,15 +8,16 @@ use crate::{foreign_file, shipped};
 
 const NOT_TEXT: &str = "it is binary data, and not text";
 
-/// Reads a file as text with the line end `\n`. Lines that begin with `comment` may have any encoding. If the node uses the built-in
-/// configuration, that has the text.
+/// Reads a text file and normalises line ends to `
+/// `. Lines that begin with `comment` may have any encoding. If the node uses the built-in configuration, the text of a
+/// missing file comes from there.
 ///
 /// # Errors
 /// Errors of the file system. `InvalidData`: the file is not text. The message names the line and the remedy.
 pub fn read(path: &Path, comment: Option<char>) -> io::Result<String> {
     let bytes = match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return shipped::in_place_of(path).map(str::to_owned).ok_or(error);
+            return shipped::fallback_text(path).map(str::to_owned).ok_or(error);
         }
         read => read?,
     };
@@ -27,24 +28,24 @@ pub fn read(path: &Path, comment: Option<char>) -> io::Result<String> {
 /// Converts the bytes of a file like [`read`].
 ///
 /// # Errors
-/// A sentence with the line that is not text and the remedy.
+/// A message that names the line with invalid text, and the remedy.
 pub fn decode(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
     if let Some(format) = foreign_file::binary_format(bytes) {
         return Err(format!("it is {format}, and not text"));
     }
     let text = match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest, comment)?,
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // UTF-16 without a mark: these files begin with an ASCII character, and in UTF-8 contain no zero byte.
-        [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => utf8(bytes, comment)?,
+        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest, comment)?,
+        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
+        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
+        // UTF-16 without a byte-order mark: these files begin with an ASCII character, and UTF-8 text has no zero byte.
+        [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes)?,
+        [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes)?,
+        _ => decode_utf8(bytes, comment)?,
     };
     Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
 }
 
-fn utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
+fn decode_utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return Ok(text.to_owned());
     }
@@ -68,7 +69,7 @@ fn utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
     Ok(text)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let letters: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
     match letters {

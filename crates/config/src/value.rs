@@ -42,7 +42,7 @@ impl fmt::Display for ListenAddress {
 pub struct Rate {
     /// Maximum number of bytes or messages.
     pub amount: u64,
-    /// Time in which they may arrive.
+    /// The period to which `amount` applies.
     pub per: Duration,
 }
 
@@ -51,7 +51,7 @@ pub struct Rate {
 pub struct Secret(String);
 
 impl Secret {
-    /// Hides `text`.
+    /// Wraps `text` so that it is never printed.
     pub fn new(text: String) -> Self {
         Self(text)
     }
@@ -83,7 +83,7 @@ pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Duration | Kind::Seconds => duration(text).map(|_| ()),
         Kind::ByteSize => byte_size(text).map(|_| ()),
         Kind::Percent => percent(text).map(|_| ()),
-        Kind::Listen => listen(text).map(|_| ()),
+        Kind::Listen => parse_listen_address(text).map(|_| ()),
         Kind::IntegerOrDuration => {
             if integer(text).is_ok() {
                 return Ok(());
@@ -96,7 +96,7 @@ pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
             }
             integer(text).map(|_| ())
         }
-        // EMQ X accepts any atom here; only these ones have a meaning.
+        // EMQ X accepts any atom here, but only the listed words have a meaning.
         Kind::ByteSizeOr(words) | Kind::DurationOr(words) if words.contains(&text) => Ok(()),
         Kind::ByteSizeOr(_) => byte_size(text).map(|_| ()),
         Kind::DurationOr(_) => duration(text).map(|_| ()),
@@ -107,7 +107,7 @@ pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
 /// Parses `on` or `off`.
 ///
 /// # Errors
-/// A sentence with the reason, as from all functions here.
+/// A message with the reason, as for all parsers in this file.
 pub(crate) fn flag(text: &str) -> Result<bool, String> {
     one_of(&["on", "off"], text)?;
     Ok(text == "on")
@@ -121,7 +121,7 @@ pub(crate) fn one_of(words: &[&str], text: &str) -> Result<(), String> {
     Err(format!("\"{text}\" is not a valid enum value, acceptable values are: {}", words.join(", ")))
 }
 
-/// Parses a whole number. A number of more than 64 bits becomes the largest or smallest one.
+/// Parses a whole number. A number that does not fit into 64 bits saturates.
 pub(crate) fn integer(text: &str) -> Result<i64, String> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -140,13 +140,13 @@ pub(crate) fn number<T: TryFrom<i64>>(text: &str) -> Result<T, String> {
     T::try_from(integer(text)?).map_err(|_| "is out of range".to_owned())
 }
 
-/// The check of a row for a whole number.
-pub(crate) fn between<const MIN: i64, const MAX: i64>(text: &str) -> Option<String> {
+/// Validates an integer setting: returns an error message if the value is outside `MIN..=MAX`.
+pub(crate) fn check_between<const MIN: i64, const MAX: i64>(text: &str) -> Option<String> {
     (!(MIN..=MAX).contains(&integer(text).ok()?)).then(|| format!("must be {MIN} to {MAX}"))
 }
 
-/// The check of a row for a whole number without an upper limit.
-pub(crate) fn not_negative(text: &str) -> Option<String> {
+/// Validates an integer setting: returns an error message if the value is negative.
+pub(crate) fn check_not_negative(text: &str) -> Option<String> {
     (integer(text).ok()? < 0).then(|| "must not be negative".to_owned())
 }
 
@@ -195,7 +195,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         total_ms += number.parse::<f64>().map_err(|_| bad())? * unit_ms;
         rest = &tail[length..];
     }
-    // A float that is too large becomes the largest integer; a thousandth of that still fits every clock.
+    // An oversized float saturates to the largest integer; the cap ensures that the duration fits every clock.
     Ok(Duration::from_millis((total_ms.ceil() as u64).min(u64::MAX / 1_000_000)))
 }
 
@@ -223,7 +223,7 @@ pub(crate) fn percent(text: &str) -> Result<u8, String> {
 }
 
 /// Parses an address with a port behind the last colon. An IPv6 address may be in brackets.
-pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
     let bad = || format!("\"{text}\" cannot be converted to a(n) IP");
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let port = port_number(port).ok_or_else(bad)?;
@@ -232,7 +232,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Parses a port, an address with a port, or an absolute path.
-pub(crate) fn listen(text: &str) -> Result<ListenAddress, String> {
+pub(crate) fn parse_listen_address(text: &str) -> Result<ListenAddress, String> {
     if text.starts_with('/') {
         return Ok(ListenAddress::Path(PathBuf::from(text)));
     }
@@ -241,25 +241,25 @@ pub(crate) fn listen(text: &str) -> Result<ListenAddress, String> {
             port_number(text).ok_or_else(|| format!("\"{text}\" cannot be converted to a(n) port number"))?;
         return Ok(ListenAddress::Socket(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)));
     }
-    address(text).map(ListenAddress::Socket)
+    parse_socket_address(text).map(ListenAddress::Socket)
 }
 
 /// Splits a list at commas and blanks.
-pub(crate) fn list(text: &str) -> Vec<String> {
+pub(crate) fn split_list(text: &str) -> Vec<String> {
     text.split([',', ' ', '\t']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// Splits a URL with `user:password@` into the URL without it, which may be shown, and the user name and password.
-pub fn without_login(url: &str) -> (String, Option<(String, String)>) {
+/// Splits a URL with `user:password@` into the URL without credentials, which is safe to show, and the credentials.
+pub fn split_credentials(url: &str) -> (String, Option<(String, String)>) {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
-    // The last `@` counts: a password may contain `@`, a host cannot.
+    // Split at the last `@`: a password may contain `@`, a host cannot.
     let Some((login, host)) = rest.rsplit_once('@') else { return (url.to_owned(), None) };
     let (name, password) = login.split_once(':').unwrap_or((login, ""));
-    (format!("{scheme}{host}"), Some((unescaped(name), unescaped(password))))
+    (format!("{scheme}{host}"), Some((percent_decode(name), percent_decode(password))))
 }
 
 /// Decodes percent-encoding, such as `%40`.
-fn unescaped(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -278,7 +278,7 @@ fn unescaped(text: &str) -> String {
 /// Parses `AMOUNT,TIME`. The amount may have a unit of bytes.
 pub fn rate(text: &str) -> Result<Rate, String> {
     let bad = || format!("\"{text}\" cannot be converted to a(n) rate such as 100KB,10s");
-    let parts = list(text);
+    let parts = split_list(text);
     let [amount, per] = parts.as_slice() else { return Err(bad()) };
     let per = duration(per)?;
     if per.is_zero() {
@@ -288,16 +288,16 @@ pub fn rate(text: &str) -> Result<Rate, String> {
 }
 
 /// Returns advice for a refused value with quotes or a comment, otherwise an empty text.
-pub(crate) fn remedy(value: &str) -> &'static str {
+pub(crate) fn syntax_advice(value: &str) -> &'static str {
     match value {
         _ if is_quoted(value) => ". Remove the quotes",
-        _ if is_commented(value) => ". A comment needs a line of its own",
+        _ if has_trailing_comment(value) => ". A comment needs a line of its own",
         _ => "",
     }
 }
 
 /// Returns true if a value seems to end with a comment. The comment is part of the value, because topics may contain `#`.
-pub(crate) fn is_commented(value: &str) -> bool {
+pub(crate) fn has_trailing_comment(value: &str) -> bool {
     value.contains(" #") || value.contains("\t#")
 }
 
@@ -384,16 +384,16 @@ mod tests {
 
     #[test]
     fn addresses_split_at_the_last_colon() {
-        assert_eq!(address("127.0.0.1:1883"), Ok("127.0.0.1:1883".parse().unwrap()));
-        assert_eq!(address(":::1883"), Ok("[::]:1883".parse().unwrap()));
-        assert_eq!(address("[::1]:1883"), Ok("[::1]:1883".parse().unwrap()));
-        assert_eq!(address("1883"), Err("\"1883\" cannot be converted to a(n) IP".to_owned()));
-        assert!(address("localhost:1883").is_err());
-        assert!(address("127.0.0.1:70000").is_err());
-        assert_eq!(listen("8883").unwrap().to_string(), "0.0.0.0:8883");
-        assert_eq!(listen("/run/mqtt.sock"), Ok(ListenAddress::Path("/run/mqtt.sock".into())));
-        assert!(listen("99999").is_err());
-        assert!(listen("run/mqtt.sock").is_err());
+        assert_eq!(parse_socket_address("127.0.0.1:1883"), Ok("127.0.0.1:1883".parse().unwrap()));
+        assert_eq!(parse_socket_address(":::1883"), Ok("[::]:1883".parse().unwrap()));
+        assert_eq!(parse_socket_address("[::1]:1883"), Ok("[::1]:1883".parse().unwrap()));
+        assert_eq!(parse_socket_address("1883"), Err("\"1883\" cannot be converted to a(n) IP".to_owned()));
+        assert!(parse_socket_address("localhost:1883").is_err());
+        assert!(parse_socket_address("127.0.0.1:70000").is_err());
+        assert_eq!(parse_listen_address("8883").unwrap().to_string(), "0.0.0.0:8883");
+        assert_eq!(parse_listen_address("/run/mqtt.sock"), Ok(ListenAddress::Path("/run/mqtt.sock".into())));
+        assert!(parse_listen_address("99999").is_err());
+        assert!(parse_listen_address("run/mqtt.sock").is_err());
     }
 
     #[test]
@@ -407,13 +407,13 @@ mod tests {
         ];
         for (url, address, login) in cases {
             let login = login.map(|(name, password)| (name.to_owned(), password.to_owned()));
-            assert_eq!(without_login(url), (address.to_owned(), login));
+            assert_eq!(split_credentials(url), (address.to_owned(), login));
         }
     }
 
     #[test]
     fn lists_and_rates_are_parsed() {
-        assert_eq!(list("a, b,,c d"), ["a", "b", "c", "d"]);
+        assert_eq!(split_list("a, b,,c d"), ["a", "b", "c", "d"]);
         assert_eq!(rate("100KB,10s"), Ok(Rate { amount: 102_400, per: Duration::from_secs(10) }));
         assert!(rate("100KB").is_err());
     }

@@ -8,7 +8,7 @@ use crate::problem::{Origin, Phase, Problem};
 use crate::table::split_words;
 use crate::{lines, shipped, text_file};
 
-/// The keys that are set. Defaults are not in it.
+/// The keys that are explicitly set, with their values. Defaults are not included.
 #[derive(Debug, Clone, Default)]
 pub struct Values {
     pub(crate) entries: BTreeMap<String, (String, Origin)>,
@@ -41,7 +41,8 @@ impl Values {
         self.entries.get(key).map(|(value, origin)| (value.as_str(), origin))
     }
 
-    /// Reads the secrets that are in files. One whose file cannot be read keeps its value and is reported.
+    /// Reads the secrets that are stored in files. If a file cannot be read, the key keeps its value and a problem is
+    /// returned.
     pub(crate) fn read_secret_files(&mut self, is_wanted: impl Fn(&str) -> bool) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (key, file) in self.secret_files.iter().filter(|(key, _)| is_wanted(key)) {
@@ -60,25 +61,25 @@ impl Values {
     }
 
     /// Returns the keys that are set, in alphabetical order, with their values and origins.
-    pub(crate) fn with_origins(&self) -> impl Iterator<Item = (&str, &str, &Origin)> {
+    pub(crate) fn iter_with_origins(&self) -> impl Iterator<Item = (&str, &str, &Origin)> {
         self.entries.iter().map(|(key, (value, origin))| (key.as_str(), value.as_str(), origin))
     }
 
     /// Returns the keys that are set, in alphabetical order, with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.with_origins().map(|(key, value, _)| (key, value))
+        self.iter_with_origins().map(|(key, value, _)| (key, value))
     }
 
     /// Returns the keys whose text or secret file is not the same in `other`.
-    pub fn differing(&self, other: &Values) -> BTreeSet<String> {
+    pub fn differing_keys(&self, other: &Values) -> BTreeSet<String> {
         let differs = |key: &&String| {
             self.text(key) != other.text(key) || self.secret_files.get(*key) != other.secret_files.get(*key)
         };
         self.entries.keys().chain(other.entries.keys()).filter(differs).cloned().collect()
     }
 
-    /// Replaces some keys by those of `other`.
-    pub(crate) fn take_from(&mut self, other: &Values, is_taken: impl Fn(&str) -> bool) {
+    /// Replaces the keys that `is_taken` selects by their entries in `other`.
+    pub(crate) fn replace_keys_from(&mut self, other: &Values, is_taken: impl Fn(&str) -> bool) {
         let Values { entries, secret_files } = other.clone();
         self.entries.retain(|key, _| !is_taken(key));
         self.secret_files.retain(|key, _| !is_taken(key));
@@ -87,7 +88,7 @@ impl Values {
     }
 
     /// Returns the words that follow `prefix` in the keys that are set, such as the names of all listeners.
-    pub(crate) fn words_under(&self, prefix: &str) -> Vec<&str> {
+    pub(crate) fn names_under_prefix(&self, prefix: &str) -> Vec<&str> {
         let mut words = Vec::new();
         for rest in self.entries.keys().filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('.')) {
             let new = split_words(rest).next().filter(|word| !words.contains(word));
@@ -96,15 +97,15 @@ impl Values {
         words
     }
 
-    /// Returns true if the value is the one of the shipped files, which nobody has chosen.
+    /// Returns true if the key still has its value from the shipped files, so the user has not chosen it.
     pub fn is_as_shipped(&self, key: &str) -> bool {
         let both = self.text(key).zip(Values::shipped().text(key));
-        both.is_some_and(|(mine, shipped)| mine == shipped || Some(mine) == packaged(shipped).as_deref())
+        both.is_some_and(|(mine, shipped)| mine == shipped || Some(mine) == packaged_path(shipped).as_deref())
     }
 }
 
-/// Returns the absolute path that the files of a package have in place of a shipped path.
-fn packaged(shipped: &str) -> Option<String> {
+/// Returns the absolute path that the configuration of an OS package uses in place of a shipped relative path.
+fn packaged_path(shipped: &str) -> Option<String> {
     let targets = [("etc", "/etc/emqx"), ("data", "/var/lib/emqx"), ("log", "/var/log/emqx")];
     targets.iter().find_map(|(dir, target)| {
         let rest = shipped.strip_prefix(dir)?;

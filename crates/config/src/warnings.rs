@@ -2,34 +2,37 @@
 //! a value. As with EMQ X 4.4, they do not prevent a start.
 
 use crate::environment::Environment;
-use crate::groups::declared;
-use crate::overrides::{VARIABLES, key_of, secret_in_file};
-use crate::settings::sources::{known_sources, source_name, source_words};
+use crate::groups::find_declaration;
+use crate::overrides::{VARIABLES, key_for_variable, secret_key_for_file_key};
+use crate::settings::sources::{known_sources, source_name, split_source_list};
 use crate::suggest;
 use crate::table::Effect;
-use crate::value::{is_commented, is_quoted};
+use crate::value::{has_trailing_comment, is_quoted};
 use crate::values::Values;
 
 /// Returns a line for each warning. No line contains a value, because values may be secret.
 pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String> {
-    let variables =
-        environment.variables().filter(|(name, value)| !is_known(name) && !is_of_a_service(name, value));
-    let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable(name)).collect();
+    let variables = environment
+        .variables()
+        .filter(|(name, value)| !is_known_variable(name) && !is_service_link_variable(name, value));
+    let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable_warning(name)).collect();
     lines.extend(crate::settings::rule_engine::warnings(values));
     for key in ["auth_order", "acl_order"] {
         if values
             .entry(key)
-            .is_some_and(|(list, _)| source_words(list).any(|word| source_name(word).is_none()))
+            .is_some_and(|(list, _)| split_source_list(list).any(|word| source_name(word).is_none()))
         {
             lines.push(format!("{key} has a name that is none of {}", known_sources().join(", ")));
         }
     }
-    for (key, value, origin) in values.with_origins() {
-        let works = declared(key).is_some_and(|(_, row)| row.effect == Effect::Works);
+    for (key, value, origin) in values.iter_with_origins() {
+        let works = find_declaration(key).is_some_and(|(_, row)| row.effect == Effect::Works);
         let (mistake, remedy) = match value {
             _ if !works || values.is_as_shipped(key) => continue,
             _ if is_quoted(value) => ("the pair of quotes around the value of", "Remove it"),
-            _ if is_commented(value) => ("the comment behind the value of", "Give it a line of its own"),
+            _ if has_trailing_comment(value) => {
+                ("the comment behind the value of", "Give it a line of its own")
+            }
             _ => continue,
         };
         lines.push(format!("{origin}: {mistake} {key} is taken as part of it. {remedy}"));
@@ -37,23 +40,24 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
     lines
 }
 
-fn unknown_variable(name: &str) -> Option<String> {
-    let key = key_of(name).filter(|key| declared(key).is_none() && secret_in_file(key).is_none())?;
-    let hint = suggest::hint(&key, |near| format!("{}, which sets {near}", variable_of(near)));
+fn unknown_variable_warning(name: &str) -> Option<String> {
+    let key = key_for_variable(name)
+        .filter(|key| find_declaration(key).is_none() && secret_key_for_file_key(key).is_none())?;
+    let hint = suggest::hint(&key, |near| format!("{}, which sets {near}", variable_name_for_key(near)));
     Some(format!("environment {name}: it has no effect, as there is no setting {key}{hint}"))
 }
 
-fn variable_of(key: &str) -> String {
+fn variable_name_for_key(key: &str) -> String {
     format!("EMQX_{}", key.replace('.', "__").to_uppercase())
 }
 
-fn is_known(name: &str) -> bool {
+fn is_known_variable(name: &str) -> bool {
     VARIABLES.contains(&name)
 }
 
 /// Returns true if Kubernetes or a link of Docker has set the variable for a service with a name that begins with `emqx`:
 /// `EMQX_SERVICE_HOST`, `EMQX_HEADLESS_SERVICE_PORT_MQTT`, `EMQX_PORT_1883_TCP_ADDR`, `EMQX_ENV_…`.
-fn is_of_a_service(name: &str, value: &str) -> bool {
+fn is_service_link_variable(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_number = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
     let is_port = |three: &[&str]| {
@@ -71,7 +75,7 @@ mod tests {
     use super::*;
 
     fn of_variables(variables: &[(&str, &str)]) -> Vec<String> {
-        warnings(&Values::default(), &Environment::of(variables.iter().copied()))
+        warnings(&Values::default(), &Environment::from_pairs(variables.iter().copied()))
     }
 
     #[test]

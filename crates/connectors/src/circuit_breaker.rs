@@ -1,4 +1,4 @@
-//! The health of a system: after several requests without an answer, further ones fail at once for a while.
+//! A circuit breaker: after several requests without an answer, further requests fail immediately for a while.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use tokio::time::Instant;
 
 use crate::fault::Fault;
 
-/// Errors in a row after which the breaker opens, and the shortest and longest pause. One request ends the pause or renews it.
+/// Consecutive errors that open the breaker, and the minimum and maximum pause. One probe request ends or renews a pause.
 const ERRORS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Longest wait for the outcome of that request.
+/// Maximum time to wait for the outcome of a probe request before another probe is admitted.
 const PROBE_LIMIT: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
@@ -43,9 +43,9 @@ impl CircuitBreaker {
         Ok(())
     }
 
-    /// Records the outcome of a request. Any answer closes the breaker, also a refusal.
+    /// Records the outcome of a request. Any answer closes the breaker, even a refusal.
     pub fn record(&mut self, error: Option<&Fault>) {
-        error.map_or("", Fault::why).clone_into(&mut self.last_error);
+        error.map_or("", Fault::reason).clone_into(&mut self.last_error);
         self.errors = if matches!(error, Some(Fault::NoAnswer(_))) { self.errors + 1 } else { 0 };
         let length = self.pause.map_or(PAUSE_MIN, |(_, length)| (length * 2).min(PAUSE_MAX));
         self.pause = (self.errors >= ERRORS_MAX).then(|| (Instant::now() + length, length));

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use config::ServerAddress;
-use net::dial::hedge;
+use net::dial::run_hedged_attempts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::server::Server;
 
-/// Longest silence of a server until the next one gets the request too.
+/// Maximum time to wait for a server's answer before the request is also sent to the next server.
 const HEDGE_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Time after a failover until one request tries the first server again.
 const FAILBACK_AFTER: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct Failover<Connections> {
     servers: Vec<(ServerAddress, Connections)>,
     hedge_delay: Duration,
-    /// Index of the server in use, and when the servers before it were tried last.
+    /// Index of the server in use, and the time at which the servers before it in the list were last tried.
     current: Mutex<(usize, Instant)>,
 }
 
@@ -37,11 +37,11 @@ impl<Connections> Failover<Connections> {
         }
     }
 
-    /// Returns the first answer of any server. `request` fails only for trouble of the server, and has its own time limit.
+    /// Returns the first answer of any server. `request` must fail only if the server is at fault, and has its own timeout.
     ///
     /// # Errors
     /// The reasons of all servers, with their addresses.
-    pub async fn ask<'a, Answer, Asking>(
+    pub async fn request_hedged<'a, Answer, Asking>(
         &'a self,
         request: impl Fn(&'a Connections) -> Asking,
     ) -> Result<Answer, String>
@@ -59,7 +59,7 @@ impl<Connections> Failover<Connections> {
             async move { Ok((index, asking.await.map_err(|why| format!("{address}: {why}"))?)) }
         };
         let mut errors = Vec::new();
-        let answer = hedge(self.servers.len(), self.hedge_delay, attempt, &mut errors).await;
+        let answer = run_hedged_attempts(self.servers.len(), self.hedge_delay, attempt, &mut errors).await;
         let (index, answer) = answer.ok_or_else(|| errors.join("; "))?;
         if index != current {
             let (former, _) = std::mem::replace(&mut *self.current.lock(), (index, Instant::now()));
@@ -71,7 +71,7 @@ impl<Connections> Failover<Connections> {
         Ok(answer)
     }
 
-    /// Returns the server in use, and the one that the next request goes to first.
+    /// Returns the index of the server in use, and the index of the server that the next request tries first.
     fn current_and_first(&self) -> (usize, usize) {
         let (current, since) = &mut *self.current.lock();
         if since.elapsed() < FAILBACK_AFTER {
@@ -94,15 +94,16 @@ mod tests {
             b'f' => Err("busy".to_owned()),
             _ => std::future::pending().await,
         };
-        servers.ask(request).await
+        servers.request_hedged(request).await
     }
 
     #[tokio::test]
     async fn the_server_that_answers_stays_in_use_until_the_first_is_tried_again() {
         let addresses = [0, 1, 2].map(|port| ServerAddress { host: "h".into(), port });
         let limits = TimeLimits { connect: Duration::ZERO, answer: Duration::from_millis(10) };
-        let servers =
-            Failover::new(&Server::all(&addresses, None, limits).unwrap(), |server| server.address.port);
+        let servers = Failover::new(&Server::for_addresses(&addresses, None, limits).unwrap(), |server| {
+            server.address.port
+        });
         for (states, expected) in [("aaa", 0), ("faa", 1), ("aaa", 1), ("asa", 2), ("sas", 1)] {
             assert_eq!(ask(&servers, states).await, Ok(expected), "{states}");
         }

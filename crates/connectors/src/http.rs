@@ -1,4 +1,4 @@
-//! A web service, with a limited number of connections and without redirects.
+//! The HTTP client for a web service, with a limited number of connections and without redirects.
 
 mod api;
 
@@ -10,39 +10,41 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_ENCODING, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
-use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pause, Pool, explain, retry_after};
+use net::http::{
+    BODY_BYTES_MAX, ConnectError, Connection, Pool, RetryAfterPause, parse_retry_after, root_cause_text,
+};
 use net::tls::outbound::OutboundTls;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::server::TimeLimits;
-pub use api::{Api, Reply, query};
+pub use api::{ApiClient, Reply, encode_query};
 
-/// Longest wait for the body of a refusal. It is read only to keep the connection.
+/// Maximum wait for the body of an error response. The body is read only so that the connection can be reused.
 const DRAIN_LIMIT: Duration = Duration::from_millis(100);
 
 const TIME_OUT: &str = "gave no answer within";
 
-/// True if a request has ended with this cause because its time was over.
-pub fn is_time_out(cause: &str) -> bool {
+/// True if this error text means that a request has timed out.
+pub fn is_timeout(cause: &str) -> bool {
     cause.contains(TIME_OUT)
 }
 
 pub struct Client {
     pool: Pool,
-    /// Index of the address of the host that new connections try first. A failure moves it on.
+    /// Index of the host address that new connections try first. A failure advances it to the next address.
     first_address: AtomicUsize,
     limits: TimeLimits,
     /// One permit for each request that may be in flight.
     permits: Semaphore,
-    /// The body of a refusal is a part of the answer too.
+    /// True if the body is returned for every status, not only for 200.
     needs_every_body: bool,
     /// `Some` if the client obeys `Retry-After`.
-    pause: Option<Pause>,
+    pause: Option<RetryAfterPause>,
 }
 
-/// Status of an answer, and with 200 its body and its `Content-Encoding`. The body is incomplete if it is longer than [`BODY_BYTES_MAX`].
-pub type Answer = (StatusCode, Bytes, Option<HeaderValue>);
+/// A response's status and, for 200, its body and `Content-Encoding`. A body over [`BODY_BYTES_MAX`] is truncated.
+pub type ResponseParts = (StatusCode, Bytes, Option<HeaderValue>);
 
 impl Client {
     /// Prepares up to `size` connections to the server of `url`, which has a host.
@@ -62,27 +64,31 @@ impl Client {
         })
     }
 
-    /// Sends a request and returns the answer. The time limit begins when a connection is free: a slow service answers one
-    /// request after the other, and has not failed.
+    /// Sends a request and returns the response. The timeout starts only when a connection is free, because a slow service
+    /// that answers requests one by one has not failed.
     ///
     /// # Errors
-    /// The reason why there is none.
-    pub async fn send(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
+    /// The reason why there is no response.
+    pub async fn send(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<ResponseParts, String> {
         let _permit = self.permits.acquire().await;
-        self.pause.iter().try_for_each(Pause::check)?;
+        self.pause.iter().try_for_each(RetryAfterPause::check)?;
         let first_address = self.first_address.load(Ordering::Relaxed);
-        let answer = timeout(self.limits.answer, self.send_on_any(request)).await;
+        let answer = timeout(self.limits.answer, self.send_on_idle_or_new(request)).await;
         let answer = answer.unwrap_or_else(|_| Err(format!("{TIME_OUT} {:?}", self.limits.answer)));
         if answer.is_err() {
-            // The name may have another address by now, or several.
+            // The host name may resolve to another address by now, or to several.
             self.pool.close_idle();
             self.first_address.fetch_max(first_address + 1, Ordering::Relaxed);
         }
         answer
     }
 
-    async fn send_on_any(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
-        // The server may close a connection while the request is in flight. Then a new one gets it.
+    async fn send_on_idle_or_new(
+        &self,
+        request: impl Fn() -> Request<Full<Bytes>>,
+    ) -> Result<ResponseParts, String> {
+        // The server may close an idle connection while the request is in flight. The request is then sent on a new
+        // connection.
         if let Some(idle) = self.pool.take_idle()
             && let Ok(answer) = self.exchange(idle, request()).await
         {
@@ -104,11 +110,11 @@ impl Client {
         &self,
         connection: Connection,
         request: Request<Full<Bytes>>,
-    ) -> Result<Answer, String> {
-        let response = connection.send(request).await.map_err(|why| explain(&why))?;
+    ) -> Result<ResponseParts, String> {
+        let response = connection.send(request).await.map_err(|why| root_cause_text(&why))?;
         let status = response.status();
         if let Some((pause, header)) = self.pause.as_ref().zip(response.headers().get("retry-after")) {
-            pause.note(status.as_u16(), retry_after(header.as_bytes()));
+            pause.record_response(status.as_u16(), parse_retry_after(header.as_bytes()));
         }
         if status == StatusCode::OK || self.needs_every_body {
             let encoding = response.headers().get(CONTENT_ENCODING).cloned();

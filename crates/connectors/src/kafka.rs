@@ -13,9 +13,9 @@ mod producer;
 #[cfg(test)]
 mod tests;
 
-pub use client::Outgoing;
+pub use client::OutgoingMessage;
 pub use cluster::{Cluster, Login, Options};
-pub use consumer::{Consumer, Event, Group, Incoming};
-pub use partitioner::Strategy;
-pub use probe::Probe;
-pub use producer::{Acks, Producer, ProducerOptions, Report};
+pub use consumer::{Consumer, ConsumerGroupOptions, Event, IncomingMessage};
+pub use partitioner::PartitionStrategy;
+pub use probe::HealthCheck;
+pub use producer::{Acks, DeliveryReport, Producer, ProducerOptions};

@@ -1,4 +1,4 @@
-//! Connections to a directory, on which the crate `ldap3` speaks the protocol.
+//! Connections to an LDAP directory. The crate `ldap3` implements the protocol.
 
 mod codes;
 
@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::failover::Failover;
 use crate::fault::Fault;
-use crate::multiplexed::{Connection, Multiplexed, Open};
+use crate::multiplexed::{Connection, Multiplexed, OpenConnections};
 use crate::server::Server;
 use codes::{
     INSUFFICIENT_ACCESS_RIGHTS, NO_SUCH_OBJECT, OF_ACCOUNT, OF_SERVER, REFERRAL, SIZE_LIMIT_EXCEEDED,
@@ -19,33 +19,38 @@ use codes::{
 
 pub use ldap3::{SearchEntry, dn_escape, ldap_escape, parse_filter};
 
-/// Most entries that a search asks for: a second one shows that the first is not unique.
+/// Maximum number of entries that a search requests: a second entry shows that the first is not unique.
 const ENTRIES_MAX: i32 = 2;
 
 /// The connections for searches: one to each server, bound to one account.
-pub struct Searches(Failover<Multiplexed<Directory>>);
+pub struct SearchClient(Failover<Multiplexed<LdapConnector>>);
 
 /// Result of the search for a unique entry.
-pub enum Found {
+pub enum SearchOutcome {
     Nothing,
     One(SearchEntry),
     Several,
 }
 
-impl Searches {
-    pub fn new(servers: &[Server], dn: &str, password: &Secret) -> Searches {
-        let directory = |server| Directory { server, account: Some((dn.to_owned(), password.clone())) };
-        Searches(Failover::new(servers, |server| Multiplexed::new(server.limits, directory(server))))
+impl SearchClient {
+    pub fn new(servers: &[Server], dn: &str, password: &Secret) -> SearchClient {
+        let directory = |server| LdapConnector { server, account: Some((dn.to_owned(), password.clone())) };
+        SearchClient(Failover::new(servers, |server| Multiplexed::new(server.limits, directory(server))))
     }
 
-    pub async fn find(&self, base: &str, filter: &str, attributes: &[&str]) -> Result<Found, Fault> {
-        let found = self.0.ask(|server| server.ask(|handle| search(handle, base, filter, attributes))).await;
+    pub async fn find(&self, base: &str, filter: &str, attributes: &[&str]) -> Result<SearchOutcome, Fault> {
+        let found = self
+            .0
+            .request_hedged(|server| server.send_request(|handle| search(handle, base, filter, attributes)))
+            .await;
         let (mut entries, end) = found.map_err(no_answer)?;
-        let refusal = || format!("the directory refuses the search: {}", result(&end));
+        let refusal = || format!("the directory refuses the search: {}", format_result(&end));
         match end.rc {
-            NO_SUCH_OBJECT => Ok(Found::Nothing),
-            SUCCESS if entries.len() <= 1 => Ok(entries.pop().map_or(Found::Nothing, Found::One)),
-            SUCCESS | SIZE_LIMIT_EXCEEDED => Ok(Found::Several),
+            NO_SUCH_OBJECT => Ok(SearchOutcome::Nothing),
+            SUCCESS if entries.len() <= 1 => {
+                Ok(entries.pop().map_or(SearchOutcome::Nothing, SearchOutcome::One))
+            }
+            SUCCESS | SIZE_LIMIT_EXCEEDED => Ok(SearchOutcome::Several),
             REFERRAL | INSUFFICIENT_ACCESS_RIGHTS => Err(Fault::BadQuery(refusal())),
             _ => Err(Fault::BadAnswer(refusal())),
         }
@@ -53,13 +58,13 @@ impl Searches {
 }
 
 /// Opens connections to a server.
-struct Directory {
+struct LdapConnector {
     server: Server,
     /// Name and password of the account that uses the connections.
     account: Option<(String, Secret)>,
 }
 
-impl Open for Directory {
+impl OpenConnections for LdapConnector {
     type Handle = Ldap;
 
     async fn open(&self) -> Result<Connection<Ldap>, String> {
@@ -74,12 +79,13 @@ impl Open for Directory {
             }
         };
         let opened = LdapConnAsync::with_settings(settings, &url).await;
-        let (driver, mut handle) = opened.map_err(|why| reason(&why))?;
+        let (driver, mut handle) = opened.map_err(|why| describe_error(&why))?;
         let connection = Connection::new(handle.clone(), async { _ = driver.drive().await });
         if let Some((dn, password)) = &self.account {
-            let bound = handle.simple_bind(dn, password.reveal()).await.map_err(|why| reason(&why))?;
+            let bound =
+                handle.simple_bind(dn, password.reveal()).await.map_err(|why| describe_error(&why))?;
             if bound.rc != 0 {
-                return Err(format!("bind_dn {dn:?} is refused: {}", result(&bound)));
+                return Err(format!("bind_dn {dn:?} is refused: {}", format_result(&bound)));
             }
         }
         Ok(connection)
@@ -98,9 +104,9 @@ async fn search(
 ) -> Result<(Vec<SearchEntry>, LdapResult), String> {
     let options = SearchOptions::new().deref(DerefAliases::Always).sizelimit(ENTRIES_MAX);
     let found = handle.with_search_options(options).search(base, Scope::Subtree, filter, attributes).await;
-    let found = found.map_err(|why| reason(&why))?;
+    let found = found.map_err(|why| describe_error(&why))?;
     if OF_SERVER.contains(&found.1.rc) || found.1.rc == UNWILLING_TO_PERFORM {
-        return Err(result(&found.1));
+        return Err(format_result(&found.1));
     }
     let entries = found.0.into_iter().filter(|entry| !entry.is_ref() && !entry.is_intermediate());
     Ok((entries.map(SearchEntry::construct).collect(), found.1))
@@ -108,35 +114,36 @@ async fn search(
 
 /// Connections for binds with changing accounts. No other request may be in flight during a bind (RFC 4511, 4.2.1), and it changes the privileges
 /// of its connection.
-pub struct Binds {
+pub struct BindClient {
     free: Semaphore,
     servers: Failover<BindPool>,
 }
 
 /// The connections for binds to one server.
 struct BindPool {
-    directory: Directory,
+    directory: LdapConnector,
     idle: Mutex<Vec<Connection<Ldap>>>,
 }
 
-impl Binds {
-    pub fn new(servers: &[Server], connections_max: usize) -> Binds {
+impl BindClient {
+    pub fn new(servers: &[Server], connections_max: usize) -> BindClient {
         let pool =
-            |server| BindPool { directory: Directory { server, account: None }, idle: Mutex::default() };
-        Binds { free: Semaphore::new(connections_max.max(1)), servers: Failover::new(servers, pool) }
+            |server| BindPool { directory: LdapConnector { server, account: None }, idle: Mutex::default() };
+        BindClient { free: Semaphore::new(connections_max.max(1)), servers: Failover::new(servers, pool) }
     }
 
     /// Returns whether the directory accepts a bind with a name and a password.
-    pub async fn accepts(&self, dn: &str, password: &[u8]) -> Result<bool, Fault> {
+    pub async fn verify_password(&self, dn: &str, password: &[u8]) -> Result<bool, Fault> {
         let Ok(password) = str::from_utf8(password) else { return Ok(false) };
         let _turn = self.free.acquire().await;
-        let answer = self.servers.ask(|pool| pool.bind(dn, password)).await.map_err(no_answer)?;
+        let answer = self.servers.request_hedged(|pool| pool.bind(dn, password)).await.map_err(no_answer)?;
         match answer.rc {
             SUCCESS => Ok(true),
             code if OF_ACCOUNT.contains(&code) => Ok(false),
-            _ => {
-                Err(Fault::BadAnswer(format!("the directory cannot check the password: {}", result(&answer))))
-            }
+            _ => Err(Fault::BadAnswer(format!(
+                "the directory cannot check the password: {}",
+                format_result(&answer)
+            ))),
         }
     }
 }
@@ -150,17 +157,17 @@ impl BindPool {
             // If this future is dropped, nobody reads the answer, and the connection closes.
             let mut connection = match idle {
                 Some(connection) => connection,
-                None => limits.connecting(self.directory.open()).await?,
+                None => limits.with_connect_timeout(self.directory.open()).await?,
             };
-            match limits.answering(connection.handle.simple_bind(dn, password)).await {
-                Ok(Ok(answer)) if OF_SERVER.contains(&answer.rc) => return Err(result(&answer)),
+            match limits.with_answer_timeout(connection.handle.simple_bind(dn, password)).await {
+                Ok(Ok(answer)) if OF_SERVER.contains(&answer.rc) => return Err(format_result(&answer)),
                 Ok(Ok(answer)) => {
                     self.idle.lock().push(connection);
                     return Ok(answer);
                 }
-                Ok(Err(why)) if is_new => return Err(reason(&why)),
+                Ok(Err(why)) if is_new => return Err(describe_error(&why)),
                 Err(why) if is_new => return Err(why),
-                // The other connections are from before the loss, too.
+                // Close the other idle connections too, as they were opened before this connection was lost.
                 _ => self.idle.lock().clear(),
             }
         }
@@ -168,11 +175,11 @@ impl BindPool {
 }
 
 /// Returns the code and the text of a result.
-fn result(result: &LdapResult) -> String {
+fn format_result(result: &LdapResult) -> String {
     format!("result {} {}", result.rc, result.text).trim_end().to_owned()
 }
 
-fn reason(error: &LdapError) -> String {
+fn describe_error(error: &LdapError) -> String {
     match error {
         LdapError::Io { source } => source.to_string(),
         LdapError::ResultRecv { .. } | LdapError::OpSend { .. } | LdapError::EndOfStream => {

@@ -30,5 +30,5 @@ mod harness;
 mod readers;
 
 pub use circuit_breaker::CircuitBreaker;
-pub use fault::{Fault, Written};
+pub use fault::{Fault, ItemWriteResult};
 pub use server::{Server, TimeLimits};

@@ -20,10 +20,10 @@ use tokio::time::timeout;
 use crate::fault::Fault;
 use tls::DriverTls;
 
-pub use insert::{Stop, WriteConcern};
+pub use insert::{InsertError, WriteConcern};
 pub use mongodb::bson;
 
-/// Errors that a query has with any filter: `FailedToParse`, `Unauthorized`, `InvalidNamespace`.
+/// Error codes that a query gets regardless of its filter: `FailedToParse`, `Unauthorized`, `InvalidNamespace`.
 const OF_QUERY: [i32; 3] = [9, 13, 73];
 /// Errors that single values or documents cause: `BadValue`, `TypeMismatch`, `ConversionFailure`, `BSONObjectTooLarge`.
 const OF_DATA: [i32; 4] = [2, 14, 241, 10_334];
@@ -33,7 +33,7 @@ const TIME_OUT: &str = "no answer in time";
 pub struct Options {
     pub servers: MongoServers,
     pub replica_set: Option<String>,
-    /// Most connections to each server.
+    /// Maximum number of connections to each server.
     pub pool: u32,
     /// User name and password, and the database that has this account.
     pub account: Option<(String, Secret)>,
@@ -53,7 +53,7 @@ pub struct Client {
 /// An instance of the driver, with its connections.
 #[derive(Default)]
 struct Driver {
-    /// The first request opens it, as the driver needs the runtime in which it will live.
+    /// Opened by the first request, because the driver must be created on the runtime that will run it.
     database: OnceCell<Database>,
     /// The state of the servers, as the driver has reported it last.
     topology: Arc<Mutex<Option<TopologyDescription>>>,
@@ -71,12 +71,12 @@ impl Client {
         let settings = &self.settings;
         let mut options = match &settings.servers {
             MongoServers::Single(server) => {
-                let hosts = vec![address(server)];
+                let hosts = vec![to_driver_address(server)];
                 ClientOptions::builder().hosts(hosts).direct_connection(true).build()
             }
-            MongoServers::Several(servers) => {
-                ClientOptions::builder().hosts(servers.iter().map(address).collect::<Vec<_>>()).build()
-            }
+            MongoServers::Several(servers) => ClientOptions::builder()
+                .hosts(servers.iter().map(to_driver_address).collect::<Vec<_>>())
+                .build(),
             // The driver takes `authSource` from the TXT record only if the address has a user name.
             MongoServers::SrvRecord(name) => {
                 ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?
@@ -99,7 +99,7 @@ impl Client {
         options.tls = Some(self.tls.as_deref().map_or(Tls::Disabled, DriverTls::options));
         options.max_pool_size = Some(settings.pool.max(1));
         options.connect_timeout = Some(settings.connect_limit);
-        // Half of the time, so that the reason is known before the request is given up.
+        // Half of the request timeout, so that the driver reports the cause before the request times out.
         options.server_selection_timeout = Some(settings.answer_limit / 2);
         let topology = Arc::clone(&driver.topology);
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
@@ -109,7 +109,8 @@ impl Client {
         }));
         let client = match self.tls.clone() {
             None => mongodb::Client::with_options(options),
-            // The driver parses all authorities of the system. The task keeps our files open.
+            // Use a blocking thread, as the driver parses all CA certificates of the system. The task keeps the TLS files
+            // open.
             Some(files) => {
                 let opening =
                     tokio::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
@@ -119,9 +120,10 @@ impl Client {
         Ok(client?.database(&settings.database))
     }
 
-    /// Logs in at the server that takes writes.
+    /// Connects and authenticates to the primary, the server that takes writes.
     pub async fn check(&self) -> Result<(), String> {
-        let answer = self.run(rawdoc! { "isMaster": 1 }).await.map_err(|fault| fault.why().to_owned())?;
+        let answer =
+            self.run_command(rawdoc! { "isMaster": 1 }).await.map_err(|fault| fault.reason().to_owned())?;
         if answer.get_bool("ismaster").unwrap_or(false) {
             Ok(())
         } else {
@@ -135,26 +137,28 @@ impl Client {
         collection: &str,
         documents: &[&RawDocument],
         concern: WriteConcern,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), InsertError> {
         let command = insert::command(collection, documents, concern, self.settings.answer_limit);
-        match self.run(command).await {
-            Ok(answer) => insert::read(&answer, documents.len()),
-            Err(Fault::NoAnswer(why)) if why.ends_with(TIME_OUT) && Box::pin(self.is_whole()).await => {
-                Err(Stop::TimedOut(why))
+        match self.run_command(command).await {
+            Ok(answer) => insert::parse_answer(&answer, documents.len()),
+            Err(Fault::NoAnswer(why))
+                if why.ends_with(TIME_OUT) && Box::pin(self.is_primary_reachable()).await =>
+            {
+                Err(InsertError::TimedOut(why))
             }
-            Err(fault) => Err(Stop::Unconfirmed(fault)),
+            Err(fault) => Err(InsertError::Unconfirmed(fault)),
         }
     }
 
-    /// True if a primary answers. A router also does while one of its shards is away.
-    async fn is_whole(&self) -> bool {
-        let answer = self.run(rawdoc! { "isMaster": 1 }).await.unwrap_or_default();
+    /// True if a primary answers. A `mongos` router does not count, as it also answers while one of its shards is down.
+    async fn is_primary_reachable(&self) -> bool {
+        let answer = self.run_command(rawdoc! { "isMaster": 1 }).await.unwrap_or_default();
         answer.get_bool("ismaster").unwrap_or(false)
             && !answer.get_str("msg").is_ok_and(|it| it == "isdbgrid")
     }
 
     /// Runs a command on the primary.
-    async fn run(&self, command: RawDocumentBuf) -> Result<Document, Fault> {
+    async fn run_command(&self, command: RawDocumentBuf) -> Result<Document, Fault> {
         let driver = self.driver.lock().clone();
         let running = async {
             driver.database.get_or_try_init(|| self.open(&driver)).await?.run_raw_command(command).await
@@ -163,12 +167,14 @@ impl Client {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(why)) => match (&*why.kind, &*driver.topology.lock()) {
                 (ErrorKind::ServerSelection { .. }, Some(topology)) => why_no_server(topology),
-                (ErrorKind::Command(error), _) => return Err(insert::fault(error.code, &error.message)),
-                (kind, _) => return Err(Fault::NoAnswer(format!("MongoDB: {}", shortened(kind)))),
+                (ErrorKind::Command(error), _) => {
+                    return Err(insert::classify_error(error.code, &error.message));
+                }
+                (kind, _) => return Err(Fault::NoAnswer(format!("MongoDB: {}", truncated_error_text(kind)))),
             },
             Err(_) => TIME_OUT.to_owned(),
         };
-        // The other connections and the monitors of this instance may hang too, and would each need their own time-out.
+        // Replace the driver instance: its other connections and monitors may hang too, and each would need its own timeout.
         let mut current = self.driver.lock();
         if Arc::ptr_eq(&current, &driver) {
             *current = Arc::default();
@@ -197,7 +203,8 @@ impl Client {
             }
             Ok::<_, mongodb::error::Error>(documents)
         };
-        let of_collection = |why: &ErrorKind| format!("the collection {collection}: {}", shortened(why));
+        let of_collection =
+            |why: &ErrorKind| format!("the collection {collection}: {}", truncated_error_text(why));
         let why = match timeout(self.settings.answer_limit, search).await {
             Ok(Ok(documents)) => {
                 let documents: Result<_, _> = documents.into_iter().collect();
@@ -211,7 +218,7 @@ impl Client {
                 (ErrorKind::Command(error), _) if OF_DATA.contains(&error.code) => {
                     return Err(Fault::BadAnswer(of_collection(&why.kind)));
                 }
-                (kind, _) => shortened(kind),
+                (kind, _) => truncated_error_text(kind),
             },
             Err(_) => TIME_OUT.to_owned(),
         };
@@ -219,14 +226,14 @@ impl Client {
     }
 }
 
-/// Says why no server can be asked. The driver's own text has the cause behind hundreds of characters for each server.
+/// Explains why no server is selectable. The driver's own text buries the cause in hundreds of characters per server.
 fn why_no_server(topology: &TopologyDescription) -> String {
     if let Some(why) = topology.compatibility_error() {
         return why.clone();
     }
     let states = topology.servers().into_iter().map(|(address, server)| {
         match (server.error(), server.server_type()) {
-            (Some(why), _) => format!("{address}: {}", shortened(&why.kind)),
+            (Some(why), _) => format!("{address}: {}", truncated_error_text(&why.kind)),
             (None, ServerType::Unknown) => format!("{address} has not answered"),
             (None, ServerType::RsSecondary) => format!("{address} is a secondary"),
             (None, other) => format!("{address} is in the state {other}"),
@@ -234,7 +241,7 @@ fn why_no_server(topology: &TopologyDescription) -> String {
     });
     let mut states: Vec<String> = states.collect();
     states.sort();
-    // The driver forgets servers that do not belong to the others.
+    // The driver removes servers that do not fit the topology, so the list may be empty.
     match (topology.set_name(), states.is_empty()) {
         (Some(name), true) => format!("no server belongs to the replica set {name}"),
         (None, true) => "the servers are neither a replica set nor routers".to_owned(),
@@ -243,10 +250,10 @@ fn why_no_server(topology: &TopologyDescription) -> String {
     }
 }
 
-fn shortened(why: &ErrorKind) -> String {
+fn truncated_error_text(why: &ErrorKind) -> String {
     why.to_string().chars().take(300).collect()
 }
 
-fn address(server: &ServerAddress) -> mongodb::options::ServerAddress {
+fn to_driver_address(server: &ServerAddress) -> mongodb::options::ServerAddress {
     mongodb::options::ServerAddress::Tcp { host: server.host.clone(), port: Some(server.port) }
 }

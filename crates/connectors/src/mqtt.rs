@@ -1,7 +1,8 @@
 //! A client of another MQTT broker, for 3.1, 3.1.1 and 5.0. It stays connected, and reports an outcome for each message. It has no
 //! queue: the caller repeats a message that has failed.
 //!
-//! `session.rs` and its two directions have the protocol, without sockets or a clock. `driver.rs` has the connection.
+//! `session.rs`, `incoming.rs` and `outgoing.rs` implement the protocol without sockets or a clock. `driver.rs` does the
+//! I/O.
 
 mod denials;
 mod drain;
@@ -26,30 +27,30 @@ use crate::Server;
 use driver::{Channels, Driver};
 pub use driver::{Consumer, Status};
 pub use identifiers::IDENTIFIED_LEVELS_MAX;
-use options::Wanted;
+use options::DesiredSubscriptions;
 pub use options::{Options, Subscriptions};
 pub use outgoing::PublishError;
 
 const CLOSED: &str = "the connection was closed by this node";
 
-/// The handle of a client. It connects at the first call that waits. Dropping it disconnects.
+/// The handle of an MQTT client. It connects at the first call that needs a connection. Dropping it disconnects.
 pub struct Client {
     unstarted: Mutex<Option<Box<Driver>>>,
-    jobs: mpsc::Sender<driver::Job>,
+    jobs: mpsc::Sender<driver::PublishJob>,
     drains: mpsc::Sender<oneshot::Sender<()>>,
-    /// `None` ends the client.
-    wanted: watch::Sender<Option<Wanted>>,
+    /// The desired subscriptions; `None` tells the client's task to stop.
+    wanted: watch::Sender<Option<DesiredSubscriptions>>,
     abandons: Arc<AtomicBool>,
     hurry: Arc<Notify>,
     status: watch::Receiver<Status>,
 }
 
 impl Client {
-    /// Without a consumer, messages of the broker are acknowledged and dropped.
+    /// Creates a client. Without a consumer, messages from the broker are acknowledged and dropped.
     pub fn new(server: Server, options: Options, consumer: Option<Arc<dyn Consumer>>) -> Client {
         let (jobs, job_queue) = mpsc::channel(1);
         let (drains, drain_queue) = mpsc::channel(1);
-        let (wanted, wishes) = watch::channel(Some(Wanted::default()));
+        let (wanted, wishes) = watch::channel(Some(DesiredSubscriptions::default()));
         let (reports, status) = watch::channel(Status::Connecting);
         let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
         let channels = Channels {
@@ -68,34 +69,34 @@ impl Client {
         self.status.clone()
     }
 
-    /// Replaces the subscriptions. They are made again on each connection, before any message is sent.
+    /// Replaces the subscriptions. The client subscribes again on each connection, before it sends any message.
     pub fn subscribe(&self, all: Subscriptions) {
-        self.change(|wanted| wanted.subscriptions = all);
+        self.update_desired_state(|wanted| wanted.subscriptions = all);
     }
 
-    /// Names filters that the session may have from an earlier client. The client unsubscribes the unwanted ones.
+    /// Sets the filters that an earlier client may have left in the session. The client unsubscribes those it does not want.
     pub fn set_former_filters(&self, filters: BTreeSet<String>) {
-        self.change(|wanted| wanted.former = filters);
+        self.update_desired_state(|wanted| wanted.former = filters);
     }
 
     /// Decides whether a source unsubscribes an unknown filter when a message arrives through it.
-    pub fn set_removes_strays(&self, removes: bool) {
+    pub fn set_removes_unknown_filters(&self, removes: bool) {
         if self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.removes_strays != removes) {
-            self.change(|wanted| wanted.removes_strays = removes);
+            self.update_desired_state(|wanted| wanted.removes_strays = removes);
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Wanted)) {
+    fn update_desired_state(&self, change: impl FnOnce(&mut DesiredSubscriptions)) {
         self.wanted.send_modify(|wanted| _ = wanted.as_mut().map(change));
     }
 
-    /// Lets a session of 5.0 expire a minute after [`Client::close`], unless another client resumes it.
+    /// Makes an MQTT 5.0 session expire one minute after [`Client::close`], unless another client resumes it.
     pub fn abandon_session(&self) {
         self.abandons.store(true, Ordering::Relaxed);
     }
 
-    /// Waits for the first attempt to connect, and returns the present state.
-    pub async fn connected(&self) -> Result<(), String> {
+    /// Starts the client if necessary, waits for its first connection attempt, and returns the current state.
+    pub async fn wait_connected(&self) -> Result<(), String> {
         if let Some(driver) = self.unstarted.lock().take() {
             tokio::spawn(driver.run());
         }
@@ -106,39 +107,39 @@ impl Client {
         }
     }
 
-    /// The same, but a client without a connection makes its next attempt at once.
-    pub async fn check(&self) -> Result<(), String> {
+    /// Like [`Client::wait_connected`], but a disconnected client skips its back-off and retries immediately.
+    pub async fn check_connection(&self) -> Result<(), String> {
         let mut status = self.status();
         if matches!(*status.borrow_and_update(), Status::Down(_)) {
             self.hurry.notify_one();
             let _ = status.changed().await;
         }
-        self.connected().await
+        self.wait_connected().await
     }
 
-    /// Sends messages in their order. One of QoS 0 succeeds when it is written, any other when the broker has acknowledged it.
+    /// Sends messages in order. A QoS 0 message succeeds when it is written, others when the broker has acknowledged them.
     pub async fn publish(&self, messages: Vec<Message>) -> Vec<Result<(), PublishError>> {
         let (count, (reply, outcomes)) = (messages.len(), oneshot::channel());
-        if self.connected().await.is_ok()
+        if self.wait_connected().await.is_ok()
             && self.jobs.send((messages, reply)).await.is_ok()
             && let Ok(outcomes) = outcomes.await
         {
             return outcomes;
         }
-        let why = self.connected().await.err().unwrap_or_else(|| "the connection has ended".into());
+        let why = self.wait_connected().await.err().unwrap_or_else(|| "the connection has ended".into());
         vec![Err(PublishError::Failed(why)); count]
     }
 
-    /// Returns when the consumer has had all messages that the broker has for this client now, or when the client ends. It needs a
-    /// connection, and a ping during which no message of QoS 1 or 2 arrives. A second call ends the first one.
-    pub async fn drained(&self) {
+    /// Returns when the consumer has received all messages that the broker now holds for this client, or when the client
+    /// ends. This needs a connection, and a ping during which no QoS 1 or 2 message arrives. A second call ends the first.
+    pub async fn wait_drained(&self) {
         let (reply, done) = oneshot::channel();
         if self.drains.send(reply).await.is_ok() {
             let _ = done.await;
         }
     }
 
-    /// Finishes the exchanges in flight for a short time, disconnects, and waits for that.
+    /// Gives the exchanges in flight a short time to finish, then disconnects and waits until the client has stopped.
     pub async fn close(&self) {
         self.unstarted.lock().take();
         self.wanted.send_replace(None);

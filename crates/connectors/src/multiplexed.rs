@@ -1,9 +1,9 @@
-//! A connection that carries many requests at a time. Libraries speak the protocol on it.
+//! A connection that carries many concurrent requests. A client library implements the protocol on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use platform::background::in_steps;
+use platform::background::with_cpu_yields;
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use crate::server::TimeLimits;
 
 /// An open connection. It closes when this is dropped.
 pub(crate) struct Connection<Handle> {
-    /// Sends requests, many at a time.
+    /// The library's handle for sending requests, many at a time.
     pub handle: Handle,
     driver: AbortHandle,
     opened_at: Instant,
@@ -21,11 +21,11 @@ pub(crate) struct Connection<Handle> {
 }
 
 impl<Handle> Connection<Handle> {
-    /// `driver` moves the bytes until the connection is lost.
+    /// Spawns `driver`, the future that does the connection's I/O until the connection is lost.
     pub fn new(handle: Handle, driver: impl Future<Output = ()> + Send + 'static) -> Connection<Handle> {
         Connection {
             handle,
-            driver: tokio::spawn(in_steps(driver)).abort_handle(),
+            driver: tokio::spawn(with_cpu_yields(driver)).abort_handle(),
             opened_at: Instant::now(),
             is_retired: AtomicBool::new(false),
         }
@@ -38,10 +38,10 @@ impl<Handle> Drop for Connection<Handle> {
     }
 }
 
-/// Retires a connection unless its request is answered, also if the request is dropped as another server was faster.
-struct Unanswered<'a>(Option<&'a AtomicBool>);
+/// Marks a connection as unusable if dropped before its request is answered, for example because another server was faster.
+struct UnansweredGuard<'a>(Option<&'a AtomicBool>);
 
-impl Drop for Unanswered<'_> {
+impl Drop for UnansweredGuard<'_> {
     fn drop(&mut self) {
         if let Some(is_retired) = self.0 {
             is_retired.store(true, Ordering::Relaxed);
@@ -50,14 +50,14 @@ impl Drop for Unanswered<'_> {
 }
 
 /// Opens connections for [`Multiplexed`].
-pub(crate) trait Open: Send + Sync {
+pub(crate) trait OpenConnections: Send + Sync {
     type Handle: Clone + Send + Sync;
 
     fn open(&self) -> impl Future<Output = Result<Connection<Self::Handle>, String>> + Send;
 }
 
-/// A connection that all requests share. The first request opens it, and the next one after its loss.
-pub(crate) struct Multiplexed<Opener: Open> {
+/// A connection that all requests share. It is opened by the first request, and reopened by the next request after a loss.
+pub(crate) struct Multiplexed<Opener: OpenConnections> {
     opener: Opener,
     limits: TimeLimits,
     state: Mutex<State<Opener::Handle>>,
@@ -65,20 +65,20 @@ pub(crate) struct Multiplexed<Opener: Open> {
 
 struct State<Handle> {
     connection: Option<Arc<Connection<Handle>>>,
-    /// The last connection that could not be opened. The reason answers all requests that have waited for it.
+    /// The time and reason of the last failed connect. All requests that were waiting for it fail with this reason.
     failed: Option<(Instant, String)>,
 }
 
-impl<Opener: Open> Multiplexed<Opener> {
+impl<Opener: OpenConnections> Multiplexed<Opener> {
     pub fn new(limits: TimeLimits, opener: Opener) -> Multiplexed<Opener> {
         Multiplexed { opener, limits, state: Mutex::new(State { connection: None, failed: None }) }
     }
 
-    /// Sends a request. If an older connection is lost meanwhile, a new one gets the request once more.
+    /// Sends a request. If it fails on a connection that was already open, it is retried once on a new connection.
     ///
     /// # Errors
     /// The reason why there is no answer.
-    pub async fn ask<Answer, Asking>(
+    pub async fn send_request<Answer, Asking>(
         &self,
         request: impl Fn(Opener::Handle) -> Asking + Send,
     ) -> Result<Answer, String>
@@ -88,8 +88,8 @@ impl<Opener: Open> Multiplexed<Opener> {
         let begun = Instant::now();
         loop {
             let connection = self.connection(begun).await?;
-            let mut unanswered = Unanswered(Some(&connection.is_retired));
-            let why = match self.limits.answering(request(connection.handle.clone())).await {
+            let mut unanswered = UnansweredGuard(Some(&connection.is_retired));
+            let why = match self.limits.with_answer_timeout(request(connection.handle.clone())).await {
                 Ok(Ok(answer)) => {
                     unanswered.0.take();
                     return Ok(answer);
@@ -102,7 +102,7 @@ impl<Opener: Open> Multiplexed<Opener> {
         }
     }
 
-    /// Returns the connection for a request that has begun then.
+    /// Returns the shared connection for a request that started at `begun`, and opens a connection if necessary.
     async fn connection(&self, begun: Instant) -> Result<Arc<Connection<Opener::Handle>>, String> {
         let mut state = self.state.lock().await;
         state.connection.take_if(|open| open.driver.is_finished() || open.is_retired.load(Ordering::Relaxed));
@@ -112,7 +112,7 @@ impl<Opener: Open> Multiplexed<Opener> {
         if let Some((_, why)) = state.failed.as_ref().filter(|(at, _)| *at >= begun) {
             return Err(why.clone());
         }
-        match self.limits.connecting(self.opener.open()).await {
+        match self.limits.with_connect_timeout(self.opener.open()).await {
             Ok(connection) => Ok(state.connection.insert(Arc::new(connection)).clone()),
             Err(why) => {
                 state.failed = Some((Instant::now(), why.clone()));

@@ -16,14 +16,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
 use crate::sql::{
-    Account, AnswerSize, Connection, Database, Failure, ROW_BYTES_MAX, Rows, Table, WriteError,
+    Account, AnswerSize, Connection, Database, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError,
 };
-use packet::{Bound, Column, Packet, execute, has_more_results, is_end, put_frames};
+use packet::{BoundValue, Column, PacketReader, encode_execute, has_more_results, is_eof_packet, put_frames};
 use write::Session;
 
 const PREPARE: u8 = 0x16;
 
-/// Errors after which another connection may answer: the server ends or has ended this one, or has forgotten the statement.
+/// Errors after which a new connection may work: the server stops, has closed this connection, or has lost the statement.
 const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
 /// Trouble of the server: damaged tables, a lack of disk, memory or connections, a Galera node that is not ready, time-outs, an
 /// exhausted or expired account, a ProxySQL without servers.
@@ -31,9 +31,9 @@ const OF_SERVER: [u16; 20] = [
     144, 145, 1021, 1030, 1037, 1040, 1041, 1047, 1114, 1135, 1194, 1195, 1203, 1205, 1226, 1317, 1820, 1969,
     3024, 9001,
 ];
-/// Errors that a query has with any parameters: its syntax, or a missing table, column, procedure or privilege.
+/// Errors that a query gets regardless of its parameters: bad syntax, or a missing table, column, procedure or privilege.
 const OF_QUERY: [u16; 13] = [1044, 1046, 1049, 1054, 1064, 1142, 1143, 1146, 1305, 1318, 1356, 1370, 1449];
-/// Errors of texts that the character set of a column does not have.
+/// Errors for text with characters that the column's character set cannot represent.
 const UNKNOWN_CHARACTERS: [u16; 7] = [1267, 1270, 1271, 1366, 1977, 3854, 3988];
 
 pub struct Mysql;
@@ -47,7 +47,7 @@ impl Database for Mysql {
     const WAITING_COMMITS: &str = "SELECT count(*) FROM information_schema.processlist \
         WHERE (state LIKE '%semi-sync%' OR state LIKE '%commit%') AND time >= floor(?)";
 
-    fn parameter(_: usize) -> String {
+    fn placeholder(_: usize) -> String {
         "?".into()
     }
 
@@ -58,31 +58,31 @@ impl Database for Mysql {
 
 pub struct OpenConnection {
     stream: BufReader<Box<dyn AsyncStream>>,
-    /// Prepared queries with their numbers. The settings limit their number.
+    /// The prepared queries with their statement ids. The list is bounded, as the queries come from the settings.
     statements: Vec<(String, u32)>,
     session: Session,
-    /// All answers were read to their ends.
+    /// True if all responses were read completely, so the connection can be reused.
     is_idle: bool,
 }
 
 /// An error of the server, or a broken connection.
-enum Trouble {
+enum ExchangeError {
     Server(u16, String),
     Broken(String),
-    /// The answer cannot be used. The rest of it was not read.
+    /// The response cannot be used, and the rest of it was not read.
     Useless(String),
 }
 
 impl Connection for OpenConnection {
-    async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Failure> {
-        let answer = self.run_with_any_names(query, parameters).await;
-        self.is_idle = matches!(answer, Ok(_) | Err(Trouble::Server(..)));
+    async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, QueryError> {
+        let answer = self.run_with_charset_fallback(query, parameters).await;
+        self.is_idle = matches!(answer, Ok(_) | Err(ExchangeError::Server(..)));
         answer.map_err(|trouble| match trouble {
-            Trouble::Server(code, why) if LOST.contains(&code) => Failure::Lost(why),
-            Trouble::Server(code, why) if OF_SERVER.contains(&code) => Failure::Server(why),
-            Trouble::Server(code, why) if OF_QUERY.contains(&code) => Failure::Query(why),
-            Trouble::Server(_, why) | Trouble::Useless(why) => Failure::Data(why),
-            Trouble::Broken(why) => Failure::Lost(why),
+            ExchangeError::Server(code, why) if LOST.contains(&code) => QueryError::Lost(why),
+            ExchangeError::Server(code, why) if OF_SERVER.contains(&code) => QueryError::Server(why),
+            ExchangeError::Server(code, why) if OF_QUERY.contains(&code) => QueryError::Query(why),
+            ExchangeError::Server(_, why) | ExchangeError::Useless(why) => QueryError::Data(why),
+            ExchangeError::Broken(why) => QueryError::Lost(why),
         })
     }
 
@@ -105,18 +105,18 @@ impl OpenConnection {
         }
     }
 
-    /// Runs a query, and again with NULL for a name that a column cannot hold. Such a name fits no row, but rows for the other
-    /// names still count.
-    async fn run_with_any_names(
+    /// Runs a query. If a parameter has characters that its column cannot hold, runs it again with NULL for that parameter:
+    /// such a value matches no row, but rows that match the other parameters still count.
+    async fn run_with_charset_fallback(
         &mut self,
         query: &str,
         parameters: &[Option<&str>],
-    ) -> Result<Table, Trouble> {
+    ) -> Result<Table, ExchangeError> {
         let answer = self.run(query, parameters).await;
-        if !matches!(&answer, Err(Trouble::Server(code, _)) if UNKNOWN_CHARACTERS.contains(code)) {
+        if !matches!(&answer, Err(ExchangeError::Server(code, _)) if UNKNOWN_CHARACTERS.contains(code)) {
             return answer;
         }
-        // The error does not say which name it means, so it stands if several may be the cause.
+        // The error does not name the parameter, so it is returned unchanged if several parameters may be the cause.
         let mut suspects = parameters.iter().flatten().filter(|name| !name.is_ascii());
         if suspects.next().is_none_or(|first| suspects.any(|other| other != first)) {
             return answer;
@@ -125,7 +125,7 @@ impl OpenConnection {
         self.run(query, &storable).await
     }
 
-    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Trouble> {
+    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
         let known = self.statements.iter().find(|(text, _)| text == query);
         let statement = match known {
             Some((_, statement)) => *statement,
@@ -135,103 +135,111 @@ impl OpenConnection {
                 statement
             }
         };
-        let command =
-            execute(statement, parameters.iter().map(|value| value.map_or(Bound::Null, Bound::Text)));
+        let command = encode_execute(
+            statement,
+            parameters.iter().map(|value| value.map_or(BoundValue::Null, BoundValue::Text)),
+        );
         self.send(&command).await?;
-        // A procedure has a result for each of its queries, and a last one without a table.
+        // A stored procedure returns one result for each of its queries, and a final result without rows.
         let (mut table, mut size) = (Table::default(), AnswerSize::default());
-        while has_more_results(&self.result(&mut table, &mut size).await?).ok_or_else(malformed)? {}
+        while has_more_results(&self.read_result_set(&mut table, &mut size).await?).ok_or_else(malformed)? {}
         Ok(table)
     }
 
     /// Adds the next result to the table, and returns the packet that ends it.
-    async fn result(&mut self, table: &mut Table, size: &mut AnswerSize) -> Result<Vec<u8>, Trouble> {
-        let answer = self.answer().await?;
-        let count = Packet(&answer).number().ok_or_else(malformed)?;
+    async fn read_result_set(
+        &mut self,
+        table: &mut Table,
+        size: &mut AnswerSize,
+    ) -> Result<Vec<u8>, ExchangeError> {
+        let answer = self.read_response_packet().await?;
+        let count = PacketReader(&answer).length_encoded_int().ok_or_else(malformed)?;
         if count == 0 {
             return Ok(answer);
         }
-        let columns = self.columns(count).await?;
+        let columns = self.read_columns(count).await?;
         let is_first = table.columns.is_empty();
         loop {
-            let row = self.answer().await?;
-            if is_end(&row) {
+            let row = self.read_response_packet().await?;
+            if is_eof_packet(&row) {
                 if is_first {
                     table.columns = columns.into_iter().map(|column| column.name).collect();
                 }
                 return Ok(row);
             }
-            let row = Packet(&row).row(&columns).map_err(Trouble::Useless)?;
-            size.add_row(&row).map_err(Trouble::Useless)?;
+            let row = PacketReader(&row).row(&columns).map_err(ExchangeError::Useless)?;
+            size.add_row(&row).map_err(ExchangeError::Useless)?;
             let rows = if is_first { &mut table.rows } else { &mut table.later_rows };
             rows.push(row);
         }
     }
 
-    /// Prepares a query and returns its number.
-    async fn prepare(&mut self, query: &str, parameters: usize) -> Result<u32, Trouble> {
+    /// Prepares a query and returns its statement id.
+    async fn prepare(&mut self, query: &str, parameters: usize) -> Result<u32, ExchangeError> {
         self.send(&[&[PREPARE], query.as_bytes()].concat()).await?;
-        let answer = self.answer().await?;
-        let mut packet = Packet(&answer);
+        let answer = self.read_response_packet().await?;
+        let mut packet = PacketReader(&answer);
         let mut numbers = || {
             packet.take(1)?;
             Some((packet.u32()?, packet.u16()?, packet.u16()?))
         };
         let (statement, columns, placeholders) = numbers().ok_or_else(malformed)?;
-        self.columns(placeholders.into()).await?;
-        self.columns(columns.into()).await?;
+        self.read_columns(placeholders.into()).await?;
+        self.read_columns(columns.into()).await?;
         if usize::from(placeholders) != parameters {
-            return Err(Trouble::Useless("a query has a question mark of its own, outside of quotes".into()));
+            return Err(ExchangeError::Useless(
+                "a query has a question mark of its own, outside of quotes".into(),
+            ));
         }
         Ok(statement)
     }
 
     /// Reads the definitions of columns, and the packet that ends them.
-    async fn columns(&mut self, count: u64) -> Result<Vec<Column>, Trouble> {
+    async fn read_columns(&mut self, count: u64) -> Result<Vec<Column>, ExchangeError> {
         let (mut columns, mut size) = (Vec::new(), AnswerSize::default());
         for _ in 0..count {
-            let packet = self.answer().await?;
-            let column = Packet(&packet).column().ok_or_else(malformed)?;
-            size.add_bytes(size_of::<Column>() + column.name.capacity()).map_err(Trouble::Useless)?;
+            let packet = self.read_response_packet().await?;
+            let column = PacketReader(&packet).column().ok_or_else(malformed)?;
+            size.add_bytes(size_of::<Column>() + column.name.capacity()).map_err(ExchangeError::Useless)?;
             columns.push(column);
         }
-        if count > 0 && !is_end(&self.answer().await?) {
+        if count > 0 && !is_eof_packet(&self.read_response_packet().await?) {
             return Err(malformed());
         }
         Ok(columns)
     }
 
-    async fn send(&mut self, command: &[u8]) -> Result<(), Trouble> {
+    async fn send(&mut self, command: &[u8]) -> Result<(), ExchangeError> {
         let mut packets = Vec::new();
         put_frames(&mut packets, command);
         self.send_packets(&packets).await
     }
 
-    async fn send_packets(&mut self, packets: &[u8]) -> Result<(), Trouble> {
+    async fn send_packets(&mut self, packets: &[u8]) -> Result<(), ExchangeError> {
         let written = async {
             self.stream.write_all(packets).await?;
             self.stream.flush().await
         };
-        written.await.map_err(|why| Trouble::Broken(why.to_string()))
+        written.await.map_err(|why| ExchangeError::Broken(why.to_string()))
     }
 
-    /// Reads a packet that is not an error.
-    async fn answer(&mut self) -> Result<Vec<u8>, Trouble> {
-        let packet = read_packet(&mut self.stream).await.map_err(Trouble::Broken)?;
-        let (_, packet) =
-            packet.ok_or_else(|| Trouble::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
-        match packet::error(&packet) {
-            Some((code, why)) => Err(Trouble::Server(code, why)),
+    /// Reads the next packet. An error packet becomes an `Err`.
+    async fn read_response_packet(&mut self) -> Result<Vec<u8>, ExchangeError> {
+        let packet = read_packet(&mut self.stream).await.map_err(ExchangeError::Broken)?;
+        let (_, packet) = packet
+            .ok_or_else(|| ExchangeError::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
+        match packet::parse_error_packet(&packet) {
+            Some((code, why)) => Err(ExchangeError::Server(code, why)),
             None => Ok(packet),
         }
     }
 }
 
-fn malformed() -> Trouble {
-    Trouble::Broken("the server sends something else than the protocol of MySQL".into())
+fn malformed() -> ExchangeError {
+    ExchangeError::Broken("the server sends something else than the protocol of MySQL".into())
 }
 
-/// Reads a packet and its number; `None`: it is too long.
+/// Reads a packet and its sequence number; `None` if the packet is too long.
 async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<(u8, Vec<u8>)>, String> {
     let mut header = [0; 4];
     stream.read_exact(&mut header).await.map_err(|why| why.to_string())?;

@@ -1,4 +1,4 @@
-//! PostgreSQL: queries as unnamed statements with answers in text, so that they pass PgBouncer and columns may have any type.
+//! PostgreSQL. Queries are unnamed statements with text results, so they work through PgBouncer and with any column type.
 //!
 //! The crate `postgres-protocol` encodes the messages. ADR 0031 says why its client `tokio-postgres` is not used.
 
@@ -20,19 +20,20 @@ use postgres_protocol::{IsNull, Oid};
 use tokio::io::AsyncWriteExt;
 
 use crate::server::Server;
-use crate::sql::{Account, AnswerSize, Connection, Database, Failure, Rows, Table, WriteError};
-use wire::{Trouble, Wire};
+use crate::sql::{Account, AnswerSize, Connection, Database, QueryError, Rows, Table, WriteError};
+use wire::{ExchangeError, MessageStream};
 use write::Session;
 
-/// Type of all parameters. The server gives each the type that the query needs, like a text in quotes.
+/// The type `unknown`, used for all parameters. The server infers the real type, as it does for a quoted literal.
 const UNKNOWN: Oid = 705;
 
-/// Beginnings of the SQLSTATE after which another connection may answer: the server ends, a proxy has lost it, or the query was in
-/// conflict with another transaction.
+/// SQLSTATE prefixes after which a new connection may work: the server shuts down, a proxy has lost the server, or the query
+/// was in conflict with another transaction.
 const LOST: [&str; 3] = ["08", "57P", "40"];
 /// Trouble of the server: a lack of disk or memory, time-outs of locks and statements, I/O errors, damaged data.
 const OF_SERVER: [&str; 6] = ["53", "55P03", "57", "58", "XX001", "XX002"];
-/// Errors that a query has with any parameters: its syntax, a missing table, column or privilege, a write on a standby.
+/// SQLSTATE prefixes that do not depend on parameters: bad syntax, a missing table, column or privilege, a write on a
+/// standby.
 const OF_QUERY: [&str; 5] = ["0A", "25", "3F", "42", "55"];
 
 pub struct Postgresql;
@@ -45,30 +46,31 @@ impl Database for Postgresql {
     const WAITING_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = session_user \
         AND wait_event = 'SyncRep' AND query_start <= now() - $1::float8 * interval '1 second'";
 
-    fn parameter(number: usize) -> String {
+    fn placeholder(number: usize) -> String {
         format!("${number}")
     }
 
     async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
-        let wire = handshake::open(server, account).await.map_err(Trouble::into_reason)?;
+        let wire = handshake::open(server, account).await.map_err(ExchangeError::into_reason)?;
         Ok(OpenConnection { wire, session: Session::default(), is_idle: true })
     }
 }
 
 pub struct OpenConnection {
-    wire: Wire,
+    wire: MessageStream,
     session: Session,
-    /// All answers were read to their ends.
+    /// True if all responses were read completely, so the connection can be reused.
     is_idle: bool,
 }
 
 impl Connection for OpenConnection {
-    /// A name that its column cannot hold, such as one that is no number, counts as NULL. It fits no row, but rows for the other
-    /// names still count.
-    async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Failure> {
+    /// A parameter that its column cannot hold, such as text for a number, is replaced by NULL. It matches no row, but rows
+    /// that match the other parameters still count.
+    async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, QueryError> {
         let mut answer = self.run(query, parameters).await;
         if is_bad_value(&answer) {
-            // The error does not say which names it means. So they come in one by one, and stay unless they cause it.
+            // The error does not name the bad parameters. So add the parameters one by one, and keep those that cause no
+            // error.
             let mut usable = vec![None; parameters.len()];
             answer = self.run(query, &usable).await;
             for (at, name) in parameters.iter().enumerate() {
@@ -82,14 +84,14 @@ impl Connection for OpenConnection {
                 }
             }
         }
-        answer.map_err(failure)
+        answer.map_err(classify_lookup_error)
     }
 
     async fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.write_rows(rows, limit).await
     }
 
-    /// A commit that waits for its standby then reports success, although only this server has it. So the answer is not looked at.
+    /// Cancels the running request and ignores the result: a cancelled commit reports success even if no standby has it.
     async fn cancel(&mut self, server: &Server) {
         let mut request = BytesMut::new();
         frontend::cancel_request(self.wire.process_id, self.wire.secret_key, &mut request);
@@ -105,28 +107,33 @@ impl Connection for OpenConnection {
 }
 
 impl OpenConnection {
-    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Trouble> {
+    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
         self.is_idle = false;
         encode(query, parameters, &mut self.wire.output)?;
-        let answer = self.table().await;
-        self.conclude(answer).await
+        let answer = self.read_table().await;
+        self.finish_exchange(answer).await
     }
 
-    /// Reads the message that follows an error.
-    async fn conclude<T>(&mut self, answer: Result<T, Trouble>) -> Result<T, Trouble> {
+    /// Ends an exchange: after a server error, reads the `ReadyForQuery` that follows. Records whether the connection is
+    /// reusable.
+    async fn finish_exchange<T>(&mut self, answer: Result<T, ExchangeError>) -> Result<T, ExchangeError> {
         self.is_idle = match answer {
             Ok(_) => true,
             // After a fatal error the server closes the connection instead.
-            Err(Trouble::Server { .. }) => matches!(self.wire.next().await, Ok(Message::ReadyForQuery(_))),
+            Err(ExchangeError::Server { .. }) => {
+                matches!(self.wire.next().await, Ok(Message::ReadyForQuery(_)))
+            }
             Err(_) => false,
         };
         match answer {
-            Err(Trouble::Server { message, .. }) if !self.is_idle => Err(Trouble::Broken(message)),
+            Err(ExchangeError::Server { message, .. }) if !self.is_idle => {
+                Err(ExchangeError::Broken(message))
+            }
             answer => answer,
         }
     }
 
-    async fn table(&mut self) -> Result<Table, Trouble> {
+    async fn read_table(&mut self) -> Result<Table, ExchangeError> {
         let (mut table, mut types, mut size) = (Table::default(), Vec::new(), AnswerSize::default());
         loop {
             match self.wire.next().await? {
@@ -137,8 +144,8 @@ impl OpenConnection {
                         .unzip()?;
                 }
                 Message::DataRow(row) => {
-                    let row = row::values(&row, &types).ok_or_else(Trouble::malformed)?;
-                    size.add_row(&row).map_err(Trouble::Useless)?;
+                    let row = row::parse_row(&row, &types).ok_or_else(ExchangeError::malformed)?;
+                    size.add_row(&row).map_err(ExchangeError::Useless)?;
                     table.rows.push(row);
                 }
                 Message::ReadyForQuery(_) => return Ok(table),
@@ -147,14 +154,14 @@ impl OpenConnection {
                 | Message::NoData
                 | Message::CommandComplete(_)
                 | Message::EmptyQueryResponse => {}
-                _ => return Err(Trouble::malformed()),
+                _ => return Err(ExchangeError::malformed()),
             }
         }
     }
 }
 
-/// Writes the messages of one query. Empty lists of formats stand for text.
-fn encode(query: &str, parameters: &[Option<&str>], out: &mut BytesMut) -> Result<(), Trouble> {
+/// Encodes the protocol messages for one query. An empty list of format codes means text.
+fn encode(query: &str, parameters: &[Option<&str>], out: &mut BytesMut) -> Result<(), ExchangeError> {
     frontend::parse("", query, parameters.iter().map(|_| UNKNOWN), out)?;
     let put = |value: &Option<&str>, out: &mut BytesMut| {
         let Some(text) = value else { return Ok(IsNull::Yes) };
@@ -162,7 +169,7 @@ fn encode(query: &str, parameters: &[Option<&str>], out: &mut BytesMut) -> Resul
         Ok(IsNull::No)
     };
     frontend::bind("", "", [], parameters, put, [], out)
-        .map_err(|_| Trouble::Useless("a query has too many placeholders".into()))?;
+        .map_err(|_| ExchangeError::Useless("a query has too many placeholders".into()))?;
     frontend::describe(b'P', "", out)?;
     frontend::execute("", 0, out)?;
     frontend::sync(out);
@@ -170,17 +177,17 @@ fn encode(query: &str, parameters: &[Option<&str>], out: &mut BytesMut) -> Resul
 }
 
 /// True for a data exception, the class 22 of SQLSTATE.
-fn is_bad_value(answer: &Result<Table, Trouble>) -> bool {
-    matches!(answer, Err(Trouble::Server { code, .. }) if code.starts_with("22"))
+fn is_bad_value(answer: &Result<Table, ExchangeError>) -> bool {
+    matches!(answer, Err(ExchangeError::Server { code, .. }) if code.starts_with("22"))
 }
 
-fn failure(trouble: Trouble) -> Failure {
+fn classify_lookup_error(trouble: ExchangeError) -> QueryError {
     let is_in = |code: &str, classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
     match trouble {
-        Trouble::Server { code, message } if is_in(&code, &LOST) => Failure::Lost(message),
-        Trouble::Server { code, message } if is_in(&code, &OF_SERVER) => Failure::Server(message),
-        Trouble::Server { code, message } if is_in(&code, &OF_QUERY) => Failure::Query(message),
-        Trouble::Server { message: why, .. } | Trouble::Useless(why) => Failure::Data(why),
-        Trouble::Broken(why) => Failure::Lost(why),
+        ExchangeError::Server { code, message } if is_in(&code, &LOST) => QueryError::Lost(message),
+        ExchangeError::Server { code, message } if is_in(&code, &OF_SERVER) => QueryError::Server(message),
+        ExchangeError::Server { code, message } if is_in(&code, &OF_QUERY) => QueryError::Query(message),
+        ExchangeError::Server { message: why, .. } | ExchangeError::Useless(why) => QueryError::Data(why),
+        ExchangeError::Broken(why) => QueryError::Lost(why),
     }
 }

@@ -14,16 +14,17 @@ use futures_util::future::maybe_done;
 use lapin::options::{BasicPublishOptions, ExchangeDeclareOptions};
 use lapin::uri::{AMQPUri, AMQPUserInfo, SASLMechanism};
 use lapin::{BasicProperties, Channel, Confirmation, ErrorKind, ExchangeKind};
-use net::dial::hedge;
+use net::dial::run_hedged_attempts;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::Server;
 
-/// The limit of AMQP for each text of [`Options`], [`Exchange`] and [`Message`], except the login. lapin panics beyond it.
+/// Maximum length in AMQP of each text in [`Options`], [`Exchange`] and [`Message`], except credentials. lapin panics above
+/// it.
 pub const NAME_BYTES_MAX: usize = 255;
-/// Silence of a server until the next one is tried too.
+/// Time to wait for a server's answer before the next server is tried in parallel.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const BLOCKED: &str = "RabbitMQ blocks publishers, as it is short of memory or disk space";
 /// Reply codes.
@@ -31,53 +32,53 @@ const NOT_FOUND: u16 = 404;
 const PRECONDITION_FAILED: u16 = 406;
 
 pub struct Options {
-    /// Without a user name the client certificate logs in.
+    /// User name and password. With `None` the client certificate authenticates the client.
     pub account: Option<(String, Secret)>,
     pub virtual_host: String,
     pub heartbeat: Duration,
-    /// Most batches at a time.
+    /// Maximum number of concurrent batches, each on its own channel.
     pub channels: usize,
-    /// RabbitMQ shows it in its list of connections.
+    /// The name that RabbitMQ shows in its list of connections.
     pub connection_name: String,
 }
 
-/// It is declared if it does not exist.
+/// An exchange to publish to. It is declared if it does not exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Exchange<'a> {
     pub name: &'a str,
     pub kind: &'a str,
-    /// Its messages are persistent too.
+    /// True if the exchange is durable and its messages are published as persistent.
     pub is_durable: bool,
 }
 
 #[derive(Clone, Copy)]
 pub struct Message<'a> {
-    /// Unique within a batch.
+    /// The message id, which must be unique within a batch.
     pub id: &'a str,
     pub routing_key: &'a str,
     pub payload: &'a [u8],
 }
 
-/// The answer to one message.
+/// RabbitMQ's publisher confirm for one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Confirm {
     Queued,
-    /// No queue is bound for its routing key.
+    /// No queue is bound to the message's routing key.
     Unroutable,
-    /// A queue is full or away.
+    /// A target queue is full or unavailable.
     Refused,
 }
 
 /// The reason why a batch has no confirms. Some of its messages may be in their queues.
 #[derive(Debug)]
 pub enum Error {
-    /// The server is away or busy, or has refused the login.
+    /// The server is unreachable or busy, or has refused authentication.
     Connection(String),
-    /// A request has got no answer. For a batch this means that the server answers on a new connection.
+    /// A request has timed out. For a batch, this is reported only if the server still answers on a new connection.
     TimedOut(String),
     /// The server has closed the channel because of the exchange or a routing key.
     Channel(String),
-    /// At least the largest message is beyond the limit of the server.
+    /// At least the largest message of the batch exceeds the server's size limit.
     TooLarge(String),
 }
 
@@ -90,7 +91,7 @@ pub struct Client {
 
 struct Connection {
     amqp: lapin::Connection,
-    _socket: transport::Socket,
+    _socket: transport::ShutdownOnDrop,
     idle: Mutex<Vec<Channel>>,
     /// Exchanges that are known to exist.
     exchanges: Mutex<HashSet<String>>,
@@ -104,7 +105,7 @@ impl Client {
     }
 
     pub async fn check(&self) -> Result<(), String> {
-        let answer = self.ask(|connection| async move { connection.ping().await }).await;
+        let answer = self.run_request(|connection| async move { connection.ping().await }).await;
         answer.map_err(|error| {
             let (Error::Connection(why) | Error::TimedOut(why) | Error::Channel(why) | Error::TooLarge(why)) =
                 error;
@@ -112,9 +113,9 @@ impl Client {
         })
     }
 
-    /// Logs in on a connection of its own. On the shared one a request would wait behind a message that hangs.
+    /// Tests the server on a separate connection. On the shared connection a request would wait behind a message that hangs.
     pub async fn probe(&self) -> Result<(), String> {
-        self.servers[0].limits.answering(self.open_any()).await.flatten().map(drop)
+        self.servers[0].limits.with_answer_timeout(self.open_any()).await.flatten().map(drop)
     }
 
     /// Publishes the messages in their order, and returns a confirm for each.
@@ -124,8 +125,8 @@ impl Client {
         messages: &[Message<'_>],
     ) -> Result<Vec<Confirm>, Error> {
         let _permit = self.permits.acquire().await;
-        let publishing = self.ask(|connection| async move {
-            connection.declare(exchange).await?;
+        let publishing = self.run_request(|connection| async move {
+            connection.ensure_exchange(exchange).await?;
             connection.publish(exchange, messages).await.inspect_err(|_| connection.exchanges.lock().clear())
         });
         match publishing.await {
@@ -134,8 +135,11 @@ impl Client {
         }
     }
 
-    /// Runs a request within the time limit, which includes that for a new connection.
-    async fn ask<T, Asking>(&self, request: impl FnOnce(Arc<Connection>) -> Asking) -> Result<T, Error>
+    /// Runs a request within the timeout, which includes the time to open a new connection.
+    async fn run_request<T, Asking>(
+        &self,
+        request: impl FnOnce(Arc<Connection>) -> Asking,
+    ) -> Result<T, Error>
     where
         Asking: Future<Output = lapin::Result<T>>,
     {
@@ -146,7 +150,8 @@ impl Client {
             .await
             .unwrap_or_else(|_| Err(silence()))
             .map_err(Error::Connection)?;
-        // A blocked connection stays: it learns when the alarm ends, and a new one would leave another copy of the batch there.
+        // Keep a blocked connection: it is notified when the alarm ends, and a new connection would add another copy of the
+        // batch.
         if connection.amqp.status().blocked() {
             return Err(Error::Connection(BLOCKED.into()));
         }
@@ -171,9 +176,13 @@ impl Client {
 
     async fn open_any(&self) -> Result<Connection, String> {
         let mut errors = Vec::new();
-        let opened =
-            hedge(self.servers.len(), HEDGE_DELAY, |index| self.open(&self.servers[index]), &mut errors)
-                .await;
+        let opened = run_hedged_attempts(
+            self.servers.len(),
+            HEDGE_DELAY,
+            |index| self.open(&self.servers[index]),
+            &mut errors,
+        )
+        .await;
         opened.ok_or_else(|| errors.join("; "))
     }
 
@@ -190,7 +199,7 @@ impl Client {
         }
         let opened = transport::connect(server, uri, &self.options.connection_name).await;
         let (amqp, _socket) =
-            opened.map_err(|why| format!("RabbitMQ at {}: {}", server.address, reason(&why)))?;
+            opened.map_err(|why| format!("RabbitMQ at {}: {}", server.address, describe_error(&why)))?;
         Ok(Connection {
             amqp,
             _socket,
@@ -202,7 +211,7 @@ impl Client {
 }
 
 impl Connection {
-    /// Returns a channel without outstanding confirms. It closes unless it is put back.
+    /// Returns a channel without outstanding confirms. The channel closes unless the caller returns it to `idle`.
     async fn channel(&self) -> lapin::Result<Channel> {
         let idle = self.idle.lock().pop();
         if let Some(channel) = idle.filter(|channel| channel.status().connected()) {
@@ -213,7 +222,7 @@ impl Connection {
         Ok(channel)
     }
 
-    /// Sends a request that needs no right and changes nothing.
+    /// Sends a request that needs no permission and changes nothing.
     async fn ping(&self) -> lapin::Result<()> {
         let channel = self.channel().await?;
         channel.basic_qos(0, Default::default()).await?;
@@ -221,8 +230,9 @@ impl Connection {
         Ok(())
     }
 
-    /// An existing exchange is used as it is, which needs no right to configure it.
-    async fn declare(&self, exchange: Exchange<'_>) -> lapin::Result<()> {
+    /// Declares an exchange if it does not exist. An existing exchange is used as it is, which needs no configure
+    /// permission.
+    async fn ensure_exchange(&self, exchange: Exchange<'_>) -> lapin::Result<()> {
         if exchange.name.is_empty() || self.exchanges.lock().contains(exchange.name) {
             return Ok(());
         }
@@ -269,7 +279,8 @@ impl Connection {
                 confirmation.take_message().and_then(|message| message.properties.message_id().clone()),
             );
         }
-        // lapin hands a returned message to the next confirm, which may be that of another message.
+        // Match returned messages by id, because lapin attaches them to the next confirm, which may belong to another
+        // message.
         for (confirm, message) in confirms.iter_mut().zip(messages) {
             if returned.contains(message.id) {
                 *confirm = Confirm::Unroutable;
@@ -281,7 +292,7 @@ impl Connection {
 }
 
 fn classify(error: &lapin::Error) -> Error {
-    let cause = format!("RabbitMQ: {}", reason(error));
+    let cause = format!("RabbitMQ: {}", describe_error(error));
     match reply_code(error) {
         Some(PRECONDITION_FAILED) if cause.contains("PRECONDITION_FAILED - message size") => {
             Error::TooLarge(cause)
@@ -297,7 +308,7 @@ fn reply_code(error: &lapin::Error) -> Option<u16> {
     if let ErrorKind::ProtocolError(reply) = error.kind() { Some(reply.get_id()) } else { None }
 }
 
-fn reason(error: &lapin::Error) -> String {
+fn describe_error(error: &lapin::Error) -> String {
     match error.kind() {
         ErrorKind::ProtocolError(reply) => format!("{} {}", reply.get_id(), reply.get_message()),
         ErrorKind::IOError(why) => why.to_string(),

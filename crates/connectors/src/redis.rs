@@ -1,8 +1,9 @@
-//! The servers of a Redis installation: one, one that sentinels name, or a cluster.
+//! Clients for a Redis installation: a single server, a master found through sentinels, or a cluster.
 //!
-//! The crate `redis` speaks the protocol. The connections are opened here, as its TLS refuses the certificates that guides create
-//! (see `net/src/tls/server_auth.rs`) and always expects the name of the server's address. So its client for clusters cannot be used either.
-//! [`Client`] reads, and repeats a command after a lost connection. [`Writer`] sends batches, and repeats none.
+//! The crate `redis` implements the protocol, but this module opens the connections: that crate's TLS refuses the
+//! certificates that guides create (see `net/src/tls/server_auth.rs`) and always expects the address as the name. So its
+//! cluster client is unusable too.
+//! [`Client`] reads, and retries a command after a lost connection. [`Writer`] sends batches, and never retries.
 
 mod errors;
 mod masters;
@@ -22,16 +23,16 @@ use redis::{ServerErrorKind, cmd, pipe};
 
 use crate::failover::Failover;
 use crate::fault::Fault;
-use crate::multiplexed::{Connection, Multiplexed, Open};
+use crate::multiplexed::{Connection, Multiplexed, OpenConnections};
 use crate::server::Server;
-use errors::{SERVER_ERRORS, shortened};
-use slots::{named_by, slot};
+use errors::{SERVER_ERRORS, safe_error_text};
+use slots::{hash_slot, parse_redirect_address};
 
 pub use errors::is_denial;
 pub use redis::Value;
 pub use writer::{Writer, WriterOptions};
 
-/// Nodes of a cluster that one command may go to, besides those in the settings.
+/// Maximum number of cluster nodes that one command is tried on, in addition to the configured seed nodes.
 const NODES_MAX: usize = 8;
 
 pub struct Options<'a> {
@@ -44,14 +45,14 @@ pub struct Options<'a> {
 pub struct Client(Topology);
 
 enum Topology {
-    /// One server at a time, also if sentinels name it.
+    /// One server at a time: a single server, or the master that sentinels name.
     One(Failover<Multiplexed<Opener>>),
     Cluster(Box<Cluster>),
 }
 
 impl Client {
     pub fn new(servers: &[Server], options: &Options<'_>) -> Client {
-        // A cluster has no other databases.
+        // Redis Cluster has only database 0.
         let database = if *options.servers == RedisServers::Cluster { 0 } else { options.database };
         let mut login = RedisConnectionInfo::default().set_skip_set_lib_name().set_db(database.into());
         if let Some(username) = options.username {
@@ -83,22 +84,26 @@ impl Client {
     pub async fn run(&self, words: &[String]) -> Result<Value, Fault> {
         let mut command = Cmd::new();
         command.arg(words);
-        // If another argument is the key, the nodes of a cluster correct this.
+        // Assume that the first argument is the key. If it is not, the cluster redirects the command.
         let key = words.get(1).map_or("", String::as_str);
         let answer = match &self.0 {
             Topology::One(servers) => {
-                servers.ask(|server| server.ask(|handle| answer(handle, &command))).await
+                servers
+                    .request_hedged(|server| server.send_request(|handle| send_command(handle, &command)))
+                    .await
             }
             Topology::Cluster(cluster) => cluster.run(&command, key).await,
         };
         match answer {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(why)) if concerns_all_keys(&why) => {
-                Err(Fault::BadQuery(format!("Redis refuses {}: {}", words[0], reason(&why))))
+                Err(Fault::BadQuery(format!("Redis refuses {}: {}", words[0], describe_error(&why))))
             }
-            Ok(Err(why)) => {
-                Err(Fault::BadAnswer(format!("Redis refuses {} {key:.100}: {}", words[0], reason(&why))))
-            }
+            Ok(Err(why)) => Err(Fault::BadAnswer(format!(
+                "Redis refuses {} {key:.100}: {}",
+                words[0],
+                describe_error(&why)
+            ))),
             Err(why) => Err(Fault::NoAnswer(format!("Redis does not answer: {why}"))),
         }
     }
@@ -108,14 +113,14 @@ impl Client {
 #[derive(Clone)]
 struct Opener {
     server: Server,
-    /// The server is a sentinel, which knows the master of this name.
+    /// If set, the server is a sentinel, and this is the name of the master to ask it for.
     sentinel_name: Option<String>,
-    /// Without the password.
+    /// The connection parameters, without the password.
     login: RedisConnectionInfo,
     password: Option<Secret>,
 }
 
-impl Open for Opener {
+impl OpenConnections for Opener {
     type Handle = MultiplexedConnection;
 
     async fn open(&self) -> Result<Connection<MultiplexedConnection>, String> {
@@ -140,32 +145,33 @@ impl Opener {
         login: &RedisConnectionInfo,
     ) -> Result<Connection<MultiplexedConnection>, String> {
         let server = Server { address: address.clone(), ..self.server.clone() };
-        let stream = server.encrypt(server.connect().await?).await?;
-        // `Multiplexed` has the time limits.
+        let stream = server.upgrade_to_tls(server.connect().await?).await?;
+        // No timeout here, as `Multiplexed` enforces the timeouts.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let opened = MultiplexedConnection::new_with_config(login, stream, config).await;
-        let (handle, driver) = opened.map_err(|why| reason(&why))?;
+        let (handle, driver) = opened.map_err(|why| describe_error(&why))?;
         Ok(Connection::new(handle, driver))
     }
 
-    /// Asks a sentinel for the master. One that has missed a failover names the former master.
+    /// Asks a sentinel for the master and connects. Checks the role, as a sentinel that missed a failover names the old
+    /// master.
     async fn open_master(
         &self,
         sentinel: &ServerAddress,
         name: &str,
     ) -> Result<Connection<MultiplexedConnection>, String> {
-        // The password is not for sentinels.
+        // The password is for the master only, and is not sent to sentinels.
         let asked = self.open_one(sentinel, &RedisConnectionInfo::default().set_skip_set_lib_name()).await?;
         let request = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name).clone();
         let master: Option<(String, u16)> =
-            request.query_async(&mut asked.handle.clone()).await.map_err(|why| reason(&why))?;
+            request.query_async(&mut asked.handle.clone()).await.map_err(|why| describe_error(&why))?;
         let (host, port) =
             master.ok_or_else(|| format!("this sentinel does not know the master {name:?}"))?;
         let address = ServerAddress { host, port };
         let master =
             self.open_one(&address, &self.login()).await.map_err(|why| format!("{address}: {why}"))?;
         let role: RedisResult<Vec<Value>> = cmd("ROLE").query_async(&mut master.handle.clone()).await;
-        let role = role.map_err(|why| format!("{address}: {}", reason(&why)))?;
+        let role = role.map_err(|why| format!("{address}: {}", describe_error(&why)))?;
         if role.first() != Some(&Value::BulkString(b"master".into())) {
             return Err(format!("{address} is not the master"));
         }
@@ -173,54 +179,63 @@ impl Opener {
     }
 }
 
-/// A cluster: each key has a slot, and each slot a node. A node that does not have a slot names the one that has it.
+/// A Redis Cluster: each key has a hash slot, and each slot a node. A node redirects commands for slots that it does not
+/// own.
 struct Cluster {
-    /// A node from the settings.
+    /// The opener of the first configured node, cloned for other nodes with their address.
     template: Opener,
     /// The nodes in the settings.
     seeds: Vec<ServerAddress>,
-    nodes: Mutex<Nodes>,
+    nodes: Mutex<KnownNodes>,
 }
 
 #[derive(Default)]
-struct Nodes {
+struct KnownNodes {
     open: HashMap<ServerAddress, Arc<Multiplexed<Opener>>>,
     of_slots: HashMap<u16, ServerAddress>,
-    /// This node is asked first about unknown slots, as the first seed may be silent or no member any more.
+    /// The node that answered last. It is asked first about unknown slots, as the first seed may be down or removed.
     last_answered: Option<ServerAddress>,
 }
 
 impl Cluster {
     async fn run(&self, command: &Cmd, key: &str) -> Result<RedisResult<Value>, String> {
-        let slot = slot(key);
+        let slot = hash_slot(key);
         let mut next = self.nodes.lock().of_slots.get(&slot).cloned();
         let (mut tried, mut reasons) = (Vec::new(), Vec::new());
         for _ in 0..NODES_MAX + self.seeds.len() {
-            let Some(address) = next.take().or_else(|| self.other_than(&tried)) else { break };
-            let error = match self.node(&address).ask(|handle| answer(handle, command)).await {
-                Ok(Err(error)) => error,
-                Ok(answer) => {
-                    let mut nodes = self.nodes.lock();
-                    nodes.of_slots.insert(slot, address.clone());
-                    nodes.last_answered = Some(address);
-                    return Ok(answer);
-                }
-                Err(why) => {
-                    self.forget(&address);
-                    reasons.push(format!("{address}: {why}"));
-                    tried.push(address);
-                    continue;
-                }
-            };
-            let Some(named) = error.redirect_node().and_then(|(named, _)| named_by(&address, named)) else {
+            let Some(address) = next.take().or_else(|| self.untried_node(&tried)) else { break };
+            let error =
+                match self.connection_to(&address).send_request(|handle| send_command(handle, command)).await
+                {
+                    Ok(Err(error)) => error,
+                    Ok(answer) => {
+                        let mut nodes = self.nodes.lock();
+                        nodes.of_slots.insert(slot, address.clone());
+                        nodes.last_answered = Some(address);
+                        return Ok(answer);
+                    }
+                    Err(why) => {
+                        self.forget(&address);
+                        reasons.push(format!("{address}: {why}"));
+                        tried.push(address);
+                        continue;
+                    }
+                };
+            let Some(named) =
+                error.redirect_node().and_then(|(named, _)| parse_redirect_address(&address, named))
+            else {
                 return Ok(Err(error));
             };
             if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) {
                 // The key is migrating to this node.
-                let answer = self.node(&named).ask(|handle| answer_to_asking(handle, command)).await;
+                let answer = self
+                    .connection_to(&named)
+                    .send_request(|handle| send_command_after_asking(handle, command))
+                    .await;
                 return answer.map_err(|why| format!("{named}: {why}"));
             }
-            // The other nodes need some time to notice that one has failed.
+            // Do not follow a redirect to a node that was already tried: the other nodes need time to notice that it has
+            // failed.
             next = Some(named).filter(|named| !tried.contains(named));
             tried.push(address);
         }
@@ -231,14 +246,14 @@ impl Cluster {
         })
     }
 
-    /// Returns a node that may know where a key is.
-    fn other_than(&self, tried: &[ServerAddress]) -> Option<ServerAddress> {
+    /// Returns a node that has not been tried yet, and may know where a key is.
+    fn untried_node(&self, tried: &[ServerAddress]) -> Option<ServerAddress> {
         let nodes = self.nodes.lock();
         let mut all = nodes.last_answered.iter().chain(&self.seeds).chain(nodes.open.keys());
         all.find(|address| !tried.contains(address)).cloned()
     }
 
-    fn node(&self, address: &ServerAddress) -> Arc<Multiplexed<Opener>> {
+    fn connection_to(&self, address: &ServerAddress) -> Arc<Multiplexed<Opener>> {
         let mut nodes = self.nodes.lock();
         let open = || {
             let mut opener = self.template.clone();
@@ -257,25 +272,28 @@ impl Cluster {
 }
 
 /// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost, or the server cannot serve.
-async fn answer(mut handle: MultiplexedConnection, command: &Cmd) -> Result<RedisResult<Value>, String> {
-    is_answer(command.query_async(&mut handle).await)
+async fn send_command(
+    mut handle: MultiplexedConnection,
+    command: &Cmd,
+) -> Result<RedisResult<Value>, String> {
+    split_off_server_failure(command.query_async(&mut handle).await)
 }
 
-/// Does the same on a node that takes the key over.
-async fn answer_to_asking(
+/// Like [`send_command`], but sends `ASKING` first, for the node to which the key is migrating.
+async fn send_command_after_asking(
     mut handle: MultiplexedConnection,
     command: &Cmd,
 ) -> Result<RedisResult<Value>, String> {
     let both = pipe().cmd("ASKING").ignore().add_command(command.clone()).clone();
-    is_answer(both.query_async(&mut handle).await.map(|(answer,)| answer))
+    split_off_server_failure(both.query_async(&mut handle).await.map(|(answer,)| answer))
 }
 
-fn is_answer(answer: RedisResult<Value>) -> Result<RedisResult<Value>, String> {
+fn split_off_server_failure(answer: RedisResult<Value>) -> Result<RedisResult<Value>, String> {
     match answer {
-        // Errors of servers have a code.
-        Err(why) if why.code().is_none_or(|code| SERVER_ERRORS.contains(&code)) => Err(reason(&why)),
+        // An error from the server has a code, so an error without a code means a connection failure.
+        Err(why) if why.code().is_none_or(|code| SERVER_ERRORS.contains(&code)) => Err(describe_error(&why)),
         Err(why) if why.detail().is_some_and(|text| text.starts_with("max number of clients")) => {
-            Err(reason(&why))
+            Err(describe_error(&why))
         }
         answer => Ok(answer),
     }
@@ -291,10 +309,10 @@ fn concerns_all_keys(error: &RedisError) -> bool {
     }
 }
 
-fn reason(error: &RedisError) -> String {
+fn describe_error(error: &RedisError) -> String {
     let text = match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
         _ => error.to_string(),
     };
-    shortened(text.as_bytes())
+    safe_error_text(text.as_bytes())
 }

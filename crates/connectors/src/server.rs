@@ -8,20 +8,20 @@ use net::tls::outbound::OutboundTls;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Begins the error of [`TimeLimits::answering`].
+/// The prefix of the timeout error of [`TimeLimits::with_answer_timeout`].
 pub(crate) const NO_ANSWER: &str = "no answer in";
 
 /// The time limits for a server.
 #[derive(Clone, Copy)]
 pub struct TimeLimits {
-    /// For a new connection, with DNS, TLS and the node's own login.
+    /// Timeout for a new connection, including DNS, TLS and the node's authentication.
     pub connect: Duration,
     pub answer: Duration,
 }
 
 impl TimeLimits {
-    /// Opens a connection within its limit.
-    pub(crate) async fn connecting<T>(
+    /// Opens a connection, and fails if that takes longer than the connect timeout.
+    pub(crate) async fn with_connect_timeout<T>(
         self,
         opening: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
@@ -30,8 +30,8 @@ impl TimeLimits {
             .map_err(|_| format!("no connection in {} s", self.connect.as_secs_f32()))?
     }
 
-    /// Waits for an answer within its limit.
-    pub(crate) async fn answering<T>(self, asking: impl Future<Output = T>) -> Result<T, String> {
+    /// Waits for an answer, and fails if that takes longer than the answer timeout.
+    pub(crate) async fn with_answer_timeout<T>(self, asking: impl Future<Output = T>) -> Result<T, String> {
         timeout(self.answer, asking).await.map_err(|_| format!("{NO_ANSWER} {} s", self.answer.as_secs_f32()))
     }
 }
@@ -49,7 +49,7 @@ impl Server {
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
-    pub fn all(
+    pub fn for_addresses(
         addresses: &[ServerAddress],
         tls: Option<&BackEndTls>,
         limits: TimeLimits,
@@ -66,11 +66,11 @@ impl Server {
         dial::connect(&self.address.host, self.address.port, 0).await
     }
 
-    /// Begins TLS, if the settings want it.
+    /// Performs the TLS handshake, if the settings enable TLS.
     ///
     /// # Errors
     /// The reason, such as a refused certificate.
-    pub(crate) async fn encrypt(&self, socket: TcpStream) -> Result<Box<dyn AsyncStream>, String> {
+    pub(crate) async fn upgrade_to_tls(&self, socket: TcpStream) -> Result<Box<dyn AsyncStream>, String> {
         let Some(tls) = &self.tls else { return Ok(Box::new(socket)) };
         tls.connect(tls.server_name(&self.address.host)?, socket).await.map_err(|why| format!("TLS: {why}"))
     }

@@ -18,11 +18,11 @@ pub(crate) use rows::PREPARED_MAX;
 pub use rows::{ErrorClass, PARAMETERS_MAX, Parameter, ParameterKind, Rows, Statement, WriteError};
 pub use value::Value;
 
-/// Most rows of an answer.
+/// Maximum number of rows in a query result.
 const ROWS_MAX: usize = 10_000;
-/// Longest row of an answer.
+/// Maximum size of one row of a query result, in bytes.
 pub(crate) const ROW_BYTES_MAX: usize = 1 << 20;
-/// Most memory of an answer. The two limits above would allow 10 GB, and more with many columns of NULL.
+/// Maximum memory for a query result. The row count and row size limits alone would allow 10 GB, or more with many NULLs.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The account of the node in a database.
@@ -39,11 +39,11 @@ pub trait Database: Send + Sync + 'static {
     /// A query whose answer is 1 if the server takes no writes.
     const IS_READ_ONLY: &str;
 
-    /// A query that counts the commits of this account that wait for a standby. Its parameter is their least age in seconds.
+    /// A query that counts this account's commits that wait for a standby. Its parameter is their minimum age in seconds.
     const WAITING_COMMITS: &str;
 
-    /// Returns the text that stands for a parameter of a query. The first has the number 1.
-    fn parameter(number: usize) -> String;
+    /// Returns the SQL placeholder for the parameter with this number. The first parameter has the number 1.
+    fn placeholder(number: usize) -> String;
 
     /// Connects and logs in.
     fn connect(
@@ -54,40 +54,40 @@ pub trait Database: Send + Sync + 'static {
 
 /// A connection to a database. It closes when this is dropped.
 pub trait Connection: Send {
-    /// Runs a query that only reads: it may run several times, and a parameter that its column cannot hold counts as NULL.
+    /// Runs a read-only query. It may be run several times, and a parameter that its column cannot hold is treated as NULL.
     fn look_up(
         &mut self,
         query: &str,
         parameters: &[Option<&str>],
-    ) -> impl Future<Output = Result<Table, Failure>> + Send;
+    ) -> impl Future<Output = Result<Table, QueryError>> + Send;
 
-    /// Commits the first rows in one transaction, and returns their number. Without rows the server only checks the statement.
-    /// The server itself gives up after waiting for `limit`, which is the same in each call.
+    /// Commits the first rows in one transaction, and returns their number. Without rows the server only checks the
+    /// statement. `limit` is the server-side timeout, and must be the same in each call.
     fn write(
         &mut self,
         rows: &Rows<'_>,
         limit: Duration,
     ) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
-    /// Has the server end a request that was given up, if the protocol can do so without another login. The outcome stays unknown.
+    /// Asks the server to cancel an abandoned request, if that needs no new authentication. The outcome stays unknown.
     fn cancel(&mut self, _server: &Server) -> impl Future<Output = ()> + Send {
         async {}
     }
 
-    /// Returns whether its last answer was read to the end.
+    /// Returns whether the connection can be reused, because its last response was read completely.
     fn is_usable(&self) -> bool;
 }
 
 /// Reason why a query has no answer.
 #[derive(Debug)]
-pub enum Failure {
+pub enum QueryError {
     /// The query fails with these parameters, or its answer cannot be used.
     Data(String),
     /// The query fails with any parameters.
     Query(String),
-    /// The connection has ended. Another one may answer.
+    /// The connection has ended. A new connection may succeed.
     Lost(String),
-    /// The server is silent or in trouble. Another one may answer.
+    /// The server does not answer or has a problem. Another server may succeed.
     Server(String),
 }
 
@@ -96,18 +96,18 @@ pub enum Failure {
 pub struct Table {
     pub columns: Vec<String>,
     pub rows: Vec<Vec<Value>>,
-    /// Rows of the further results of a procedure.
+    /// The rows of a stored procedure's result sets after the first.
     pub later_rows: Vec<Vec<Value>>,
 }
 
 impl Table {
     /// Returns the first value as a number.
-    pub(crate) fn number(&self) -> Option<i64> {
+    pub(crate) fn first_number(&self) -> Option<i64> {
         self.rows.first()?.first()?.number()
     }
 }
 
-/// The size of an answer so far. Its functions fail with the reason when it exceeds a limit.
+/// The size of a query result read so far. Its methods return an error when a limit is exceeded.
 #[derive(Default)]
 pub(crate) struct AnswerSize {
     rows: usize,

@@ -6,34 +6,36 @@ use std::ops::Range;
 use raft::eraftpb::Entry;
 use serde::{Deserialize, Serialize};
 
-use crate::journal::Location;
+use crate::journal::EntryLocation;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Archive {
-    /// The entry before the first one, and the last one.
+    /// The index before the first archived entry, and the index of the last archived entry.
     pub base: u64,
     pub last: u64,
-    /// Entries up to this one must not be sent, as a replica may not know their rules.
+    /// Entries up to this index must not be sent, because a replica may not support their version of the state machine
+    /// rules.
     pub withheld: u64,
     /// The first index of each term, and the term.
     terms: VecDeque<(u64, u64)>,
-    spans: VecDeque<Span>,
+    spans: VecDeque<EntrySpan>,
 }
 
-/// Entries that are read together. Their records may have others too, and some that were replaced.
+/// A range of Raft log entries that are read from disk together. Their records may also hold other entries, and replaced
+/// ones.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Span {
+pub(crate) struct EntrySpan {
     pub entries: Range<u64>,
     pub records: Range<u64>,
 }
 
 impl Archive {
-    pub fn after(index: u64, term: u64) -> Archive {
+    pub fn empty_after(index: u64, term: u64) -> Archive {
         Archive { base: index, last: index, terms: [(index, term)].into(), ..Archive::default() }
     }
 
     /// Adds the next entry. A span takes no further record once it has `span_bytes`.
-    pub fn push(&mut self, entry: &Entry, at: Location, span_bytes: u64) {
+    pub fn push(&mut self, entry: &Entry, at: EntryLocation, span_bytes: u64) {
         self.last = entry.index;
         if self.term(entry.index) != entry.term {
             self.terms.push_back((entry.index, entry.term));
@@ -44,7 +46,7 @@ impl Archive {
             }
             _ => self
                 .spans
-                .push_back(Span { entries: entry.index..entry.index + 1, records: at.record..at.end }),
+                .push_back(EntrySpan { entries: entry.index..entry.index + 1, records: at.record..at.end }),
         }
     }
 
@@ -52,18 +54,18 @@ impl Archive {
         self.terms.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, term)| *term)
     }
 
-    pub fn span_of(&self, index: u64) -> Option<&Span> {
+    pub fn span_of(&self, index: u64) -> Option<&EntrySpan> {
         self.spans.get(self.spans.partition_point(|span| span.entries.end <= index))
     }
 
-    /// The records of all entries.
-    pub fn records(&self) -> Option<Range<u64>> {
+    /// The address range of the journal records that hold all archived entries.
+    pub fn record_range(&self) -> Option<Range<u64>> {
         Some(self.spans.front()?.records.start..self.spans.back()?.records.end)
     }
 
-    /// Forgets entries up to `index` while all have more bytes than `kept`.
+    /// Drops the oldest entries, at most up to `index`, while the archive has more than `kept` bytes.
     pub fn trim(&mut self, index: u64, kept: u64) {
-        while self.base < index && self.records().is_some_and(|all| all.end - all.start > kept) {
+        while self.base < index && self.record_range().is_some_and(|all| all.end - all.start > kept) {
             self.base = index.min(self.spans[0].entries.end - 1);
             self.spans.pop_front_if(|span| span.entries.end - 1 <= index);
         }

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-/// Bytes for each bit of a [`Chunk`], and for a whole one.
+/// Number of journal bytes that one bit of a [`Chunk`] covers, and that a whole chunk covers.
 const GRAIN: u64 = 32;
 const WORDS: usize = 32;
 const CHUNK: u64 = GRAIN * 64 * WORDS as u64;
@@ -15,7 +15,7 @@ const CHUNK: u64 = GRAIN * 64 * WORDS as u64;
 pub struct Blob {
     pub address: u64,
     pub len: u32,
-    /// Its checksum, which also identifies it on other replicas.
+    /// The checksum of the blob, which also identifies it on other replicas.
     pub sum: u64,
 }
 
@@ -33,34 +33,35 @@ impl Blob {
     }
 }
 
-/// Bytes in memory that the journal has too.
+/// Bytes in memory, together with the address of their copy in the journal.
 #[derive(Clone, Copy, Debug)]
-pub struct Written<'a> {
+pub struct JournaledBytes<'a> {
     pub bytes: &'a [u8],
     pub address: u64,
 }
 
-impl Written<'_> {
+impl JournaledBytes<'_> {
     /// The address of a slice of these bytes.
     pub fn address_of(&self, part: &[u8]) -> u64 {
         self.address + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64
     }
 }
 
-/// The contents of some blobs, in their order. `None`: no replica has that one.
-pub type Contents = Vec<Option<Bytes>>;
+/// The contents of the requested blobs, in their order. An item is `None` if no replica has that blob.
+pub type BlobContents = Vec<Option<Bytes>>;
 
-/// Bytes that can be encoded when some blobs have been read.
-pub struct Draft {
+/// A snapshot piece that can be encoded only after its blobs have been read from disk.
+pub struct PendingPiece {
     pub blobs: Vec<Blob>,
-    pub finish: Box<dyn FnOnce(Contents) -> Vec<u8> + Send>,
+    pub finish: Box<dyn FnOnce(BlobContents) -> Vec<u8> + Send>,
 }
 
-/// The parts of the journal that an image needs. It takes about four bytes for each kilobyte, however many queues share a blob.
+/// The journal ranges that a state image still needs. The set takes about four bytes for each kilobyte, however many queues
+/// share a blob.
 #[derive(Default)]
-pub struct Live {
+pub struct LiveBlobSet {
     chunks: BTreeMap<u64, Chunk>,
-    /// If there is this list, it gets the blobs instead.
+    /// If this is `Some`, `add` appends the blobs to this list instead of marking them in `chunks`.
     pub(crate) listed: Option<Vec<Blob>>,
 }
 
@@ -68,13 +69,13 @@ pub struct Live {
 #[derive(Default)]
 struct Chunk {
     grains: [u64; WORDS],
-    /// The end of the last one, which may be in a later chunk.
+    /// The end address of the last blob, which may be in a later chunk.
     end: u64,
 }
 
-impl Live {
-    pub(crate) fn listing() -> Live {
-        Live { listed: Some(Vec::new()), ..Live::default() }
+impl LiveBlobSet {
+    pub(crate) fn in_list_mode() -> LiveBlobSet {
+        LiveBlobSet { listed: Some(Vec::new()), ..LiveBlobSet::default() }
     }
 
     pub fn add(&mut self, blob: &Blob) {
@@ -91,7 +92,8 @@ impl Live {
         chunk.end = chunk.end.max(blob.range().end);
     }
 
-    /// Ranges in ascending order. Each blob is wholly in the last one that begins at its address or before.
+    /// The live journal ranges in ascending order. Each blob is wholly in the last range that begins at or before its
+    /// address.
     pub(crate) fn extents(&self) -> Vec<Range<u64>> {
         let mut extents: Vec<Range<u64>> = Vec::new();
         for (number, chunk) in &self.chunks {
@@ -119,12 +121,12 @@ impl Live {
     }
 }
 
-pub(crate) fn total(extents: &[Range<u64>]) -> u64 {
+pub(crate) fn total_bytes(extents: &[Range<u64>]) -> u64 {
     extents.iter().map(|extent| extent.end - extent.start).sum()
 }
 
 /// Sorts ranges, and joins those that touch.
-pub(crate) fn merged(mut extents: Vec<Range<u64>>) -> Vec<Range<u64>> {
+pub(crate) fn merge_extents(mut extents: Vec<Range<u64>>) -> Vec<Range<u64>> {
     extents.sort_by_key(|extent| extent.start);
     extents.dedup_by(|next, last| {
         let touches = next.start <= last.end;
@@ -136,11 +138,11 @@ pub(crate) fn merged(mut extents: Vec<Range<u64>>) -> Vec<Range<u64>> {
     extents
 }
 
-/// The extents of a snapshot: the address of each at its sender, and here. Without any, addresses stay as they are.
+/// Maps the address of each snapshot extent on the sender to its local address. An empty map leaves addresses unchanged.
 #[derive(Default)]
-pub struct Moves(pub(crate) Vec<(u64, u64)>);
+pub struct AddressMap(pub(crate) Vec<(u64, u64)>);
 
-impl Moves {
+impl AddressMap {
     pub fn translate(&self, address: u64) -> u64 {
         let earlier = &self.0[..self.0.partition_point(|(from, _)| *from <= address)];
         earlier.last().map_or(address, |(from, to)| to.wrapping_add(address.wrapping_sub(*from)))
@@ -150,13 +152,14 @@ impl Moves {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Dice;
+    use crate::id::SeededRng;
 
     #[test]
     fn each_blob_is_whole_in_the_extent_that_its_address_selects() {
-        let (mut dice, mut live, mut end) = (Dice(1), Live::default(), 0);
+        let (mut dice, mut live, mut end) = (SeededRng(1), LiveBlobSet::default(), 0);
         let mut next = |_| {
-            let [gap, len] = [(); 2].map(|()| dice.within(1..19)).map(|bits| dice.within(1..1 << bits));
+            let [gap, len] =
+                [(); 2].map(|()| dice.next_in_range(1..19)).map(|bits| dice.next_in_range(1..1 << bits));
             end += gap + len;
             Blob { address: end - len, len: len as u32, sum: 0 }
         };
@@ -167,6 +170,6 @@ mod tests {
             let at = extents.partition_point(|extent| extent.start <= blob.address);
             assert!(extents[at - 1].end >= blob.range().end, "{blob:?}");
         }
-        assert!(total(&extents) <= blobs.iter().map(|blob| u64::from(blob.len) + 2 * GRAIN).sum());
+        assert!(total_bytes(&extents) <= blobs.iter().map(|blob| u64::from(blob.len) + 2 * GRAIN).sum());
     }
 }

@@ -1,17 +1,18 @@
 //! The rate at which a leader sends from its disk.
 
-/// Bytes of credit that can be saved.
+/// Capacity of the token bucket in bytes.
 const BURST_BYTES: i64 = 8 << 20;
 
-/// A token bucket for the bytes that a leader sends from its disk. The growth of the log fills it too, so a replica always gains.
+/// A token bucket for the bytes that a leader sends from its disk. Log growth adds tokens too, so a replica always catches
+/// up.
 #[derive(Default)]
-pub(crate) struct Budget {
+pub(crate) struct SendBudget {
     bytes: i64,
     /// The time and the end of the journal at the last refill.
     refilled: Option<(u64, u64)>,
 }
 
-impl Budget {
+impl SendBudget {
     pub fn has_credit(&self) -> bool {
         self.bytes >= 0
     }

@@ -2,29 +2,29 @@
 
 use crate::NodeKey;
 
-/// The resources of this node.
+/// The free disk space and memory of this node, and their reserves.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
     pub disk_free: u64,
     pub disk_size: u64,
     /// Bytes of all files of the journal.
     pub journal_bytes: u64,
-    /// The last write has not failed.
+    /// True if the last write to the journal has not failed.
     pub is_writable: bool,
-    /// Bytes that stay free beside a checkpoint, for the entries that shrink the state.
+    /// Disk space that stays free in addition to a checkpoint, for the Raft log entries that shrink the state.
     pub disk_reserve: u64,
-    /// While memory is short: the [`crate::Size::backlog`] from which the machine counts as the cause.
+    /// Set while memory is short: the [`crate::StateSize::backlog`] above which the state machine counts as the cause.
     pub backlog_max: Option<u64>,
-    /// Bytes that the state may grow before the node has to refuse clients. Memory is short before they are used up.
+    /// Bytes by which the state may grow before the node has to refuse clients. Memory counts as short before that point.
     pub memory_free: u64,
-    /// The part of these that heavy proposals leave to the others.
+    /// The part of `memory_free` that proposals with a large fan-out must leave to other proposals.
     pub memory_reserve: u64,
-    /// A state that was set aside is in memory. A snapshot has to wait for that.
+    /// True while a replaced state is in memory for its import. A new snapshot has to wait until that state is freed.
     pub holds_old_state: bool,
 }
 
 impl Capacity {
-    pub(crate) fn memory_for_heavy(&self) -> u64 {
+    pub(crate) fn memory_above_reserve(&self) -> u64 {
         self.memory_free.saturating_sub(self.memory_reserve)
     }
 }

@@ -2,18 +2,18 @@
 
 use crate::Now;
 
-/// The time of the log as this node would write it: that of the latest entry, and the monotonic time since.
+/// The Raft log time as this node would write it: the time of the latest entry, plus the monotonic time since.
 #[derive(Default)]
-pub(crate) struct Clock {
+pub(crate) struct LogClock {
     time: u64,
     set_at: u64,
-    /// Entries up to this one are older than the setting.
+    /// Raft log entries up to this index are older than the last setting of the clock.
     pub index: u64,
 }
 
-impl Clock {
-    pub fn new(index: u64, time: u64, now: Now) -> Clock {
-        Clock { time, set_at: now.at, index }
+impl LogClock {
+    pub fn new(index: u64, time: u64, now: Now) -> LogClock {
+        LogClock { time, set_at: now.at, index }
     }
 
     pub fn read(&self, now: Now) -> u64 {

@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct Raw<'a>(pub &'a [u8]);
 
 impl Raw<'_> {
-    /// Keeps these bytes, which are a part of `frame`. They share its buffer if they are nearly all of it.
-    pub(crate) fn keep(self, frame: &Bytes) -> Bytes {
+    /// Converts a slice of `frame` into owned bytes. They share the buffer of `frame` if they are nearly all of it.
+    pub(crate) fn into_owned(self, frame: &Bytes) -> Bytes {
         let is_most = frame.len() - self.0.len() <= frame.len() / 16;
         if is_most { frame.slice_ref(self.0) } else { Bytes::copy_from_slice(self.0) }
     }
@@ -26,12 +26,12 @@ impl Serialize for Raw<'_> {
 /// Appends a value.
 #[inline]
 pub fn put(out: &mut Vec<u8>, value: &impl Serialize) {
-    postcard::serialize_with_flavor(value, Appended(out)).expect("all lists have a known length");
+    postcard::serialize_with_flavor(value, VecAppender(out)).expect("all lists have a known length");
 }
 
-struct Appended<'a>(&'a mut Vec<u8>);
+struct VecAppender<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Appended<'_> {
+impl Flavor for VecAppender<'_> {
     type Output = ();
 
     #[inline]
@@ -43,7 +43,7 @@ impl Flavor for Appended<'_> {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         match bytes {
-            // Most numbers have one byte, which is not worth a call.
+            // Most numbers are encoded in one byte, which is not worth a call of `extend_from_slice`.
             [byte] => self.0.push(*byte),
             _ => self.0.extend_from_slice(bytes),
         }
@@ -68,7 +68,7 @@ pub fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(from: D
     Ok(T::deserialize(from).unwrap_or_default())
 }
 
-/// Encodes a value behind the number of the format.
+/// Encodes a value, with the format version as the first byte.
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(128);
     bytes.push(crate::FORMAT);

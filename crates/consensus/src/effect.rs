@@ -1,4 +1,4 @@
-//! Effects that a group asks its driver to carry out, in their order.
+//! Effects that a Raft group asks its driver to carry out, in their order.
 
 use std::ops::Range;
 
@@ -10,16 +10,17 @@ use crate::{Fork, NodeKey};
 pub enum Effect {
     /// Sends a frame to [`crate::Group::receive`] on another node. Frames may be lost, but keep their order.
     Send(NodeKey, Vec<u8>),
-    /// Writes a record of the journal at this address. It comes in pieces.
+    /// Writes a journal record, given as a list of pieces, at this address.
     Append(u64, Vec<Bytes>),
     /// Calls [`crate::Group::synced`] with this address when the records before it survive a power cut.
     Sync(u64),
-    /// Calls [`crate::Group::was_read`] with this ticket, in any order.
-    Read(u64, Read),
+    /// Reads from the journal, and calls [`crate::Group::complete_read`] with this ticket. Reads may complete in any order.
+    Read(u64, JournalRead),
     /// Writes intact bytes over damaged ones.
     Repair(u64, Bytes),
-    /// Calls [`crate::Group::checkpoint_written`] with this ticket when the step is done or has failed.
-    Checkpoint(u64, Checkpoint),
+    /// Writes a checkpoint step, and calls [`crate::Group::checkpoint_written`] with this ticket when it is done or has
+    /// failed.
+    Checkpoint(u64, CheckpointStep),
     /// Keeps a copy of the journal until its contents from this fork on have been imported.
     SetAside(Fork),
     /// Removes the checkpoint and all records.
@@ -28,19 +29,20 @@ pub enum Effect {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Read {
-    /// The bytes of each range. Missing ones are zeros.
+pub enum JournalRead {
+    /// Reads the bytes of each range. Missing bytes are returned as zeros.
     Bytes(Vec<Range<u64>>),
-    /// The intact records at these addresses.
+    /// Reads the intact records in this address range.
     Records(Range<u64>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Checkpoint {
-    /// The first piece of a new one. An unfinished one is dropped.
+pub enum CheckpointStep {
+    /// The first piece of a new checkpoint. An unfinished checkpoint is dropped.
     Begin(Vec<u8>),
     Piece(Vec<u8>),
-    /// It replaces the last one. Of the journal `before` this address only the `live` bytes are needed from then on.
+    /// The new checkpoint replaces the last one. Of the journal `before` this address, only the `live` ranges are still
+    /// needed.
     End {
         before: u64,
         live: Vec<Range<u64>>,
@@ -50,25 +52,26 @@ pub enum Checkpoint {
 /// An event for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// This node has begun the log of its cluster.
+    /// This node has created the Raft log of its cluster.
     Founded,
-    /// These voters are gone for good, and the others were no quorum. This node has the longest log, and goes on with it.
+    /// These voters are permanently gone, and the others were no quorum. This node has the longest log, and continues with
+    /// it.
     Recovered { gone: Vec<NodeKey> },
     /// The journal lacks records. The replica has no vote until it has caught up.
     Damaged,
-    /// The journal is a copy, or older than other nodes have seen it. The same holds.
+    /// The journal is a copy, or is older than other nodes have seen it. The replica has no vote until it has caught up.
     OldCopy,
     /// The leader lacks entries that this node has applied. The node has set its state aside.
     Diverged,
-    /// The other one of two nodes has been silent for [`crate::Setup::alone_after`], and this one goes on.
+    /// The peer in a two-node cluster has been silent for [`crate::Setup::alone_after`], and this node continues alone.
     Alone { without: NodeKey },
-    /// Another history has replaced that of this node, which is set aside.
+    /// Another Raft history has replaced that of this node. The replaced state is kept for an import.
     Merged,
     /// The node has dropped its outdated state, as the disk has no space for a snapshot beside it.
     Discarded,
-    /// So many blobs are damaged here. The other nodes are asked for them.
+    /// This number of blobs is damaged on this node. The other nodes are asked for intact copies.
     BlobsDamaged(usize),
-    /// So many blobs are damaged on all nodes.
+    /// This number of blobs is damaged on all nodes.
     BlobsLost(usize),
     /// A snapshot of the leader has replaced the state of this node. `is_sequel`: it is a later state of the same history.
     Installed { bytes: u64, is_sequel: bool },

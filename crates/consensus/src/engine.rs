@@ -6,39 +6,40 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
-use crate::archive::Span;
+use crate::archive::EntrySpan;
 use crate::frame::{Frame, RaftMessage};
-use crate::id::{Dice, GroupId, ReplicaId};
-use crate::journal::{Head, Journal, State, Turn};
-use crate::ledger::Ledger;
-use crate::log::{Log, Replicas, rest_of};
+use crate::id::{GroupId, ReplicaId, SeededRng};
+use crate::journal::{Journal, RaftRecord, SnapshotHead, StoredHardState};
+use crate::ledger::ProposalLedger;
+use crate::log::{Log, Replicas, span_entries_from};
 use crate::plan::Change;
 use crate::{Effect, NodeKey, codec};
 
 pub(crate) const TICK_MS: u64 = 50;
-/// Ticks without a word after which a leader, or its quorum, counts as gone.
+/// Number of ticks without a message after which a leader, or its quorum, counts as gone.
 const SILENT_TICKS: u64 = 20;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) struct Engine {
+pub(crate) struct RaftEngine {
     pub group: GroupId,
     raw: RawNode<Log>,
-    /// The last entry that is applied to its end, and the committed ones behind it.
+    /// The index of the last fully applied entry, and the committed entries after it.
     pub applied: u64,
     pub committed: VecDeque<Entry>,
-    /// Rounds of Raft that wait for a sync: its number, theirs, and the messages that may leave then.
+    /// Raft `Ready` rounds that wait for a disk sync: the sync address, the round number, and the messages to send after the
+    /// sync.
     unsynced: VecDeque<(u64, u64, Vec<Message>)>,
-    /// The syncs of the last write, and of the last one with a new term or vote.
+    /// The sync addresses of the last write, and of the last write with a new term or vote.
     last_sync: u64,
     vote_sync: u64,
     /// The last term in which a leader was known.
     led_term: u64,
-    /// Milliseconds that this replica waits before its next campaign. Raft's own random numbers could not be repeated.
+    /// Election timeout in milliseconds. It is chosen here, because the random numbers of `raft` are not reproducible.
     patience: u64,
 }
 
-impl Engine {
-    pub fn new(group: GroupId, id: ReplicaId, log: Log, applied: u64) -> Engine {
+impl RaftEngine {
+    pub fn new(group: GroupId, id: ReplicaId, log: Log, applied: u64) -> RaftEngine {
         let config = Config {
             id: id.0,
             applied,
@@ -51,14 +52,14 @@ impl Engine {
             max_size_per_msg: 256 << 10,
             max_inflight_msgs: 32,
             max_committed_size_per_ready: 1 << 20,
-            // With it, raft 0.7 counts entries as replicated that no follower has.
+            // With `batch_append`, raft 0.7 counts entries as replicated that no follower has.
             batch_append: false,
             ..Config::default()
         };
         let led_term = log.state.term;
         let raw = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()));
         let raw = raw.expect("the settings are valid, and Raft has made the list of replicas");
-        Engine {
+        RaftEngine {
             group,
             raw,
             applied,
@@ -71,16 +72,16 @@ impl Engine {
         }
     }
 
-    /// The log is on disk only after this sync. No message leaves before.
-    pub fn wait_for(&mut self, sync: u64) {
+    /// Holds back all Raft messages until the journal is synced up to `sync`: only then is the log on disk.
+    pub fn wait_for_sync(&mut self, sync: u64) {
         (self.last_sync, self.vote_sync) = (sync, sync);
     }
 
-    /// The same log under a new id.
-    pub fn renamed(&self, id: ReplicaId) -> Engine {
+    /// Returns an engine with the same log under a new replica id.
+    pub fn with_replica_id(&self, id: ReplicaId) -> RaftEngine {
         let mut log = self.log().clone();
         log.state.commit = log.state.commit.max(self.applied);
-        Engine::new(self.group, id, log, self.applied)
+        RaftEngine::new(self.group, id, log, self.applied)
     }
 
     pub fn id(&self) -> ReplicaId {
@@ -114,11 +115,11 @@ impl Engine {
     }
 
     /// Term and index of the last entry.
-    pub fn last(&self) -> (u64, u64) {
+    pub fn last_entry_id(&self) -> (u64, u64) {
         (self.raw.raft.raft_log.last_term(), self.raw.raft.raft_log.last_index())
     }
 
-    /// The same of the last entry that was applied.
+    /// Term and index of the last applied entry.
     pub fn last_applied(&self) -> (u64, u64) {
         (
             self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry"),
@@ -127,16 +128,16 @@ impl Engine {
     }
 
     /// Bytes of the entries that are not applied yet.
-    pub fn bytes_under_way(&self) -> usize {
-        self.log().since(self.applied).map(|entry| entry.data.len()).sum()
+    pub fn unapplied_bytes(&self) -> usize {
+        self.log().entries_after(self.applied).map(|entry| entry.data.len()).sum()
     }
 
     pub fn has_work(&self) -> bool {
         self.raw.has_ready() || !self.committed.is_empty()
     }
 
-    /// True if [`Engine::round`] would do something.
-    pub fn has_round(&self, journal: &Journal) -> bool {
+    /// True if [`RaftEngine::process_ready`] has work to do.
+    pub fn has_ready_work(&self, journal: &Journal) -> bool {
         self.has_work() || self.unsynced.front().is_some_and(|(sync, ..)| journal.is_synced(*sync))
     }
 
@@ -145,36 +146,38 @@ impl Engine {
         self.unsynced.is_empty() && !self.has_work()
     }
 
-    /// The last entry that the leader knows a replica to have.
-    pub fn matched(&self, replica: ReplicaId) -> u64 {
+    /// The index of the last entry that the leader knows a replica to have (the match index of Raft).
+    pub fn match_index(&self, replica: ReplicaId) -> u64 {
         self.raw.raft.prs().get(replica.0).map_or(0, |progress| progress.matched)
     }
 
     /// True if a replica needs entries that the leader does not have any more.
-    pub fn is_past(&self, replica: ReplicaId) -> bool {
+    pub fn needs_snapshot(&self, replica: ReplicaId) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(replica.0).is_some_and(|progress| progress.next_idx < raft.raft_log.first_index())
     }
 
-    /// Lets [`TICK_MS`] pass.
-    pub fn tick(&mut self, dice: &mut Dice) {
+    /// Advances the Raft timers by [`TICK_MS`], and starts an election if one is due.
+    pub fn tick(&mut self, dice: &mut SeededRng) {
         self.raw.tick();
         if self.leader().is_some() {
-            (self.led_term, self.patience) = (self.term(), dice.within(TICK_MS..6 * TICK_MS));
+            (self.led_term, self.patience) = (self.term(), dice.next_in_range(TICK_MS..6 * TICK_MS));
             if self.raw.raft.election_elapsed as u64 > SILENT_TICKS {
                 self.forget_leader();
             }
             return;
         }
-        // Pre-votes disturb nobody, so they follow one another quickly. Each term without a leader gives slow disks more time.
+        // Pre-votes disturb no other replica, so they repeat quickly. Each term without a leader doubles the timeout, for
+        // slow disks.
         let ticks = (self.patience << self.term().saturating_sub(self.led_term).min(5)) / TICK_MS;
         if self.raw.raft.election_elapsed as u64 >= ticks && self.raw.raft.promotable() && self.is_idle() {
-            (self.raw.raft.election_elapsed, self.patience) = (0, dice.within(2 * TICK_MS..6 * TICK_MS));
+            (self.raw.raft.election_elapsed, self.patience) =
+                (0, dice.next_in_range(2 * TICK_MS..6 * TICK_MS));
             let _ = self.raw.campaign();
         }
     }
 
-    /// The leader is gone: this replica votes for others, and soon asks for votes.
+    /// Treats the leader as gone: this replica grants votes to others, and soon starts an election.
     pub fn forget_leader(&mut self) {
         if !self.is_leader() {
             (self.raw.raft.leader_id, self.raw.raft.election_elapsed) = (raft::INVALID_ID, 0);
@@ -187,7 +190,7 @@ impl Engine {
         index <= applied && term > applied_term
     }
 
-    /// The same for the log of the leader that has sent a message.
+    /// True if the log of the leader that has sent this message cannot have all entries that are applied here.
     pub fn is_contradicted_by(&self, message: &Message) -> bool {
         message.msg_type == MessageType::MsgAppend
             && message.index <= self.applied
@@ -196,68 +199,71 @@ impl Engine {
                 || message.entries.iter().any(|entry| self.contradicts(entry.term, entry.index)))
     }
 
-    /// True if a message has entries, and too many wait to be applied already. The leader sends them again.
-    pub fn is_overrun_by(&self, message: &Message) -> bool {
+    /// True if a message has entries while too many already wait to be applied. The leader will send the entries again.
+    pub fn would_overload(&self, message: &Message) -> bool {
         !message.entries.is_empty()
             && self.committed.iter().map(|entry| entry.data.len()).sum::<usize>() > COMMITTED_BYTES_MAX
     }
 
-    /// Takes a message. Returns false if it shows that this replica has lost entries which it had confirmed.
+    /// Passes a message to Raft. Returns false if it shows that this replica has lost entries which it had confirmed.
     pub fn step(&mut self, message: Message) -> bool {
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.term();
-        if is_heartbeat && message.commit > self.last().1 {
+        if is_heartbeat && message.commit > self.last_entry_id().1 {
             return false;
         }
-        // The sender may have been removed.
+        // An error is harmless: the sender may have been removed from the group.
         let _ = self.raw.step(message);
         true
     }
 
-    /// Another replica has applied this entry. A change of the voters up to it must not wait for a leader: the former voters may
-    /// be unable to elect one. Raft's requests for votes tell the same, but a replica that has given up its id sends none.
+    /// Commits up to an entry that another replica has applied. A membership change must not wait for a leader, which the
+    /// former voters may be unable to elect. Vote requests carry the commit index too, but a replica that gave up its id
+    /// sends none.
     pub fn learn_commit(&mut self, (term, index): (u64, u64)) {
         let is_change = |entry: &Entry| entry.index <= index && entry.entry_type != EntryType::EntryNormal;
         if self.leader().is_none()
             && term > 0
-            && self.log().since(self.applied).any(is_change)
+            && self.log().entries_after(self.applied).any(is_change)
             && self.raw.raft.raft_log.maybe_commit(index, term)
         {
-            // Votes must not be counted across a change.
+            // Cancel a running election: votes must not be counted across a membership change.
             self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
         }
     }
 
-    /// Appends an entry. Needs [`Engine::may_propose`].
+    /// Appends an entry. [`RaftEngine::may_propose`] must be true.
     pub fn propose(&mut self, entry: Vec<u8>) {
         self.raw.propose(Vec::new(), entry).expect("a leader that is not handing over takes entries");
     }
 
-    pub fn is_changing(&self) -> bool {
+    pub fn has_pending_conf_change(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
 
     pub fn propose_change(&mut self, change: Change) {
-        // The next plan repeats a change that was not taken.
+        // If Raft rejects the membership change, the next planning step proposes it again.
         let _ = self.raw.propose_conf_change(codec::encode(&change), conf_change(change));
     }
 
     pub fn apply_change(&mut self, change: Change) {
-        // All replicas refuse the same changes.
+        // An error can be ignored, because all replicas refuse the same membership changes.
         if let Ok(state) = self.raw.apply_conf_change(&conf_change(change)) {
             self.raw.mut_store().replicas = Replicas::from_raft(&state);
         }
-        // An earlier leader may have proposed to take the vote of this one. Raft would let it lead on.
+        // An earlier leader may have proposed to demote this leader to a learner. Raft would let it keep leading, so step
+        // down.
         if self.is_leader() && !self.raw.raft.promotable() {
             self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
         }
     }
 
-    pub fn hand_over(&mut self, to: ReplicaId) {
+    pub fn transfer_leadership(&mut self, to: ReplicaId) {
         self.raw.transfer_leader(to.0);
     }
 
-    /// Offers the snapshot of a leader. Returns true if it replaces the log: it has to be in a checkpoint before the next round.
-    pub fn restore(&mut self, head: &Head, leader: ReplicaId, term: u64) -> bool {
+    /// Passes a leader's snapshot to Raft. Returns true if it replaces the log: a checkpoint must then be written before the
+    /// next round.
+    pub fn restore_snapshot(&mut self, head: &SnapshotHead, leader: ReplicaId, term: u64) -> bool {
         let (msg_type, from, to) = (MessageType::MsgSnapshot, leader.0, self.id().0);
         let mut message = Message { msg_type, from, to, term, ..Message::default() };
         let metadata = message.mut_snapshot().mut_metadata();
@@ -268,21 +274,21 @@ impl Engine {
         self.step(message);
         let is_taken = restored(&self.raw) != before;
         if is_taken {
-            *self.raw.mut_store() = Log::after(head.index, head.term, head.replicas.clone());
+            *self.raw.mut_store() = Log::empty_after(head.index, head.term, head.replicas.clone());
             self.raw.mut_store().state = self.raw.raft.hard_state();
             (self.applied, self.committed) = (head.index, VecDeque::new());
         }
         is_taken
     }
 
-    /// The head of an image that is taken now.
-    pub fn head(&self, ledger: &Ledger) -> Head {
+    /// The snapshot metadata for a state image that is taken now.
+    pub fn snapshot_head(&self, ledger: &ProposalLedger) -> SnapshotHead {
         let ((term, index), replicas) = (self.last_applied(), self.log().replicas.clone());
-        Head { group: self.group, index, term, replicas, ledger: ledger.clone() }
+        SnapshotHead { group: self.group, index, term, replicas, ledger: ledger.clone() }
     }
 
-    /// Writes and sends what Raft asks for. Returns false if there was nothing to do.
-    pub fn round(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> bool {
+    /// Processes one Raft `Ready`: writes its entries and sends its messages. Returns false if there was nothing to do.
+    pub fn process_ready(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> bool {
         while let Some((_, round, messages)) =
             self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync))
         {
@@ -300,7 +306,8 @@ impl Engine {
         if ready.must_sync() {
             let (state, written) = (self.raw.raft.hard_state(), &self.log().state);
             let is_vote = (state.term, state.vote) != (written.term, written.vote);
-            let locations = journal.append_turn(State::new(self.id(), &state), ready.entries(), out);
+            let locations =
+                journal.append_raft_record(StoredHardState::new(self.id(), &state), ready.entries(), out);
             self.last_sync = journal.sync(now, out);
             if is_vote {
                 self.vote_sync = self.last_sync;
@@ -312,9 +319,11 @@ impl Engine {
             }
         }
         let mut later = ready.take_persisted_messages();
-        // The answer to a heartbeat confirms no entry. Behind a slow sync it would cost the leader its quorum.
+        // Send heartbeat responses at once: they confirm no entry, and a wait for a slow sync would cost the leader its
+        // quorum.
         self.send(later.extract_if(.., |m| m.msg_type == MessageType::MsgHeartbeatResponse).collect(), out);
-        // A leader sends entries while it writes them. But a single voter leads before its term is on disk, and could use it again.
+        // A leader sends entries while it writes them, but not before its term is on disk: a single voter could reuse that
+        // term.
         if journal.is_synced(self.vote_sync) {
             self.send(ready.take_messages(), out);
         } else {
@@ -328,31 +337,32 @@ impl Engine {
         true
     }
 
-    /// True if more entries are applied than the journal says.
+    /// True if the applied index is ahead of the commit index in the journal.
     pub fn has_unwritten_commit(&self) -> bool {
         self.applied > self.log().state.commit
     }
 
-    /// The state that says how far the log is applied. It needs no sync. A node that starts without a quorum then knows as much.
-    pub fn note_commit(&mut self) -> State {
+    /// Raises the commit index to the applied index, and returns the state to write. It needs no sync, and serves a start
+    /// without a quorum.
+    pub fn record_commit_index(&mut self) -> StoredHardState {
         self.raw.mut_store().state.commit = self.applied.max(self.log().state.commit);
-        State::new(self.id(), &self.log().state)
+        StoredHardState::new(self.id(), &self.log().state)
     }
 
-    /// Forgets entries up to `index`, if they are applied, while there are more bytes than `kept`.
-    pub fn trim(&mut self, index: u64, kept: u64) {
+    /// Drops applied entries from the archive, at most up to `index`, while it has more than `kept` bytes.
+    pub fn trim_archive(&mut self, index: u64, kept: u64) {
         let applied = self.raw.raft.raft_log.applied;
         self.log_mut().archive.trim(index.min(applied), kept);
     }
 
     /// Drops applied entries from memory while there are more bytes than `kept`.
-    pub fn unload(&mut self, kept: u64) {
+    pub fn unload_entries(&mut self, kept: u64) {
         let applied = self.raw.raft.raft_log.applied;
         self.log_mut().unload(applied, kept);
     }
 
-    /// Sends restored entries to the replicas that wait for them. Returns the spans that are needed next.
-    pub fn send_archived(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<Span> {
+    /// Sends entries that were read from disk to the replicas that wait for them. Returns the spans to read next.
+    pub fn send_archived(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<EntrySpan> {
         let next_of =
             |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
         let is_behind =
@@ -369,17 +379,18 @@ impl Engine {
             wanted.push(next);
         }
         let log = self.log_mut();
-        log.restored.retain(|span| wanted.iter().any(|next| rest_of(span, *next).is_some()));
+        log.restored.retain(|span| wanted.iter().any(|next| span_entries_from(span, *next).is_some()));
         wanted.retain(|next| log.is_unloaded(*next) && log.restored_from(*next).is_none());
         wanted.into_iter().filter_map(|next| log.archive.span_of(next).cloned()).collect()
     }
 
-    /// Takes the records of a span. If one is damaged, the replicas that need it get a snapshot.
-    pub fn restore_span(&mut self, span: &Span, records: &[Bytes]) {
+    /// Takes the records of a span that was read from disk. If a record is damaged, the replicas that need it get a
+    /// snapshot.
+    pub fn restore_span(&mut self, span: &EntrySpan, records: &[Bytes]) {
         let (archive, mut entries) = (&self.log().archive, Vec::new());
         let mut next = span.entries.start.max(archive.base + 1);
         for entry in
-            records.iter().filter_map(|record| Turn::decode(record)).flat_map(|(turn, _)| turn.entries)
+            records.iter().filter_map(|record| RaftRecord::decode(record)).flat_map(|(turn, _)| turn.entries)
         {
             if next < span.entries.end && (entry.index, entry.term) == (next, archive.term(next)) {
                 entries.push(Entry::from(&entry));
@@ -387,12 +398,13 @@ impl Engine {
             }
         }
         if next < span.entries.end {
-            return self.trim(span.entries.end - 1, 0);
+            return self.trim_archive(span.entries.end - 1, 0);
         }
         self.log_mut().restored.push(entries);
     }
 
-    /// The last entry that a leader knows all replicas to have. If a confirmation was lost, it goes on behind the one before.
+    /// The lowest match index of all replicas, on a leader. If a confirmation was lost, replication resumes after that
+    /// index.
     pub fn matched_by_all(&self) -> u64 {
         let all = self.raw.raft.prs().iter().filter(|_| self.is_leader());
         all.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! Frames between the nodes. The messages of Raft have an encoding of ours, so that `protobuf` parses nothing from the network.
+//! Frames between the nodes. Raft messages use our own encoding, so that `protobuf` parses nothing from the network.
 
 use std::collections::BTreeSet;
 
@@ -8,29 +8,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, Raw};
 use crate::id::{GroupId, Rack, ReplicaId};
-use crate::journal::Head;
+use crate::journal::SnapshotHead;
 use crate::ledger::Proposal;
-use crate::lineage::{Prefix, Usage};
+use crate::lineage::{LogPrefix, Usage};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
     Status(Status),
     Raft(GroupId, #[serde(borrow)] RaftMessage<'a>),
-    /// To the leader.
+    /// A proposal that a node sends to the leader.
     Propose(GroupId, Proposal<Raw<'a>>),
     /// A part of the snapshot with the entry `index`. Parts are numbered from 0.
     Snapshot {
         index: u64,
         number: u64,
-        part: Part<'a>,
+        part: SnapshotPart<'a>,
     },
-    /// The receiver of a snapshot has so many parts.
+    /// The receiver of a snapshot confirms that it has this number of parts.
     Received {
         index: u64,
         parts: u64,
     },
-    Wanted(Wanted),
-    /// The answer, with the blobs that the sender has.
+    Wanted(BlobRequest),
+    /// The answer to `Wanted`, with the requested blobs that the sender has.
     Found {
         ticket: u64,
         blobs: Vec<Raw<'a>>,
@@ -39,61 +39,61 @@ pub(crate) enum Frame<'a> {
 
 /// A request for blobs that are damaged at its sender.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct BlobRequest {
     pub ticket: u64,
     /// A replica does not answer before it has applied this entry.
     pub applied: Option<(GroupId, u64)>,
-    /// See [`crate::Machine::locate`].
+    /// Helps to find the blobs, see [`crate::Machine::locate_blobs`].
     pub hint: Option<u32>,
     pub sums: BTreeSet<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Part<'a> {
-    BeginFormat1(Head),
+pub(crate) enum SnapshotPart<'a> {
+    BeginFormat1(SnapshotHead),
     Piece(#[serde(borrow)] Raw<'a>),
     End {
         leader: ReplicaId,
         term: u64,
     },
     Begin {
-        head: Head,
-        ancestors: Vec<Prefix>,
+        head: SnapshotHead,
+        ancestors: Vec<LogPrefix>,
         bytes: u64,
     },
     /// Bytes of the sender's journal, with their addresses there.
     Extents(Vec<(u64, Raw<'a>)>),
 }
 
-/// The state of a node, which it tells all others regularly and when it changes.
+/// The state of a node, which it sends to all other nodes regularly and after each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
-    /// `None`: the node has no state yet.
+    /// The Raft history of the node, or `None` if it has no state yet.
     pub group: Option<GroupId>,
     pub replica: ReplicaId,
-    /// Its settings ask for a group.
+    /// True if the settings of the node ask for a Raft group.
     pub is_wanted: bool,
     pub has_leader: bool,
     pub is_stopping: bool,
-    /// Its disk does not take the journal.
+    /// True if the disk of the node does not complete journal writes.
     pub is_stuck: bool,
-    pub marks: Marks,
-    /// Term and index of its last entry.
+    pub marks: EffectMarks,
+    /// Term and index of the node's last log entry.
     pub last: (u64, u64),
-    /// The same of the last one that it has applied. Earlier versions end their status before this field or the next.
+    /// Term and index of the node's last applied entry. The status of earlier versions ends before this field or the next.
     #[serde(deserialize_with = "codec::or_default")]
     pub applied: (u64, u64),
     /// See [`crate::Setup::rules`].
     #[serde(deserialize_with = "codec::or_default")]
     pub rules: u8,
-    /// See [`crate::Shortage`].
+    /// True if the node is short of disk space, see [`crate::Shortage`].
     #[serde(deserialize_with = "codec::or_default")]
     pub lacks_disk: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub lacks_memory: bool,
     #[serde(deserialize_with = "codec::or_default")]
-    pub regard: Option<Regard>,
-    /// The longest of its last syncs.
+    pub regard: Option<ReceiverInfo>,
+    /// The longest duration of the node's recent disk syncs.
     #[serde(deserialize_with = "codec::or_default")]
     pub sync_ms: Option<u64>,
     #[serde(deserialize_with = "codec::or_default")]
@@ -101,50 +101,52 @@ pub(crate) struct Status {
     /// [`crate::Capacity::memory_free`] without the reserve.
     #[serde(deserialize_with = "codec::or_default")]
     pub memory_free: Option<u64>,
-    /// It can take some more although it lacks disk or memory.
+    /// True if the node can still take some data although it is short of disk or memory.
     #[serde(deserialize_with = "codec::or_default")]
     pub has_reserve: bool,
-    /// See [`crate::Group::excess`].
+    /// True if blobs are about to fill the disk, see [`crate::Group::backlog_shortage`].
     #[serde(deserialize_with = "codec::or_default")]
     pub has_too_many_blobs: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
-    /// For a history that has served nobody: the log that it continues, and the last entry that was committed there.
+    /// Set if no client has used this history: the log that it continues, and the last entry that was committed there.
     #[serde(deserialize_with = "codec::or_default")]
     pub parent: Option<(GroupId, u64)>,
-    /// Its disk is stuck with errors, and not only slow.
+    /// True if the disk of the node is stuck with errors, and not only slow.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_failing: bool,
-    /// All that it has proposed before this time is applied, in milliseconds since 1970. 0: it has not begun.
+    /// All proposals that the node made before this time are applied. In milliseconds since 1970; 0 until its first proposal
+    /// is applied.
     #[serde(deserialize_with = "codec::or_default")]
     pub settled: Option<u64>,
 }
 
-/// The part of a status that is about its receiver.
+/// The part of a status that says what the sender knows about the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Regard {
-    /// The replica that the sender has heard there, and the highest entry of the sender's group that it has applied.
+pub(crate) struct ReceiverInfo {
+    /// The receiver's replica id as the sender last heard it, and the highest entry of the sender's group that it had
+    /// applied.
     pub replica: ReplicaId,
     pub applied: u64,
-    pub consent: Consent,
+    pub consent: StopConsent,
 }
 
-/// The answer to the stop of a node.
+/// The answer of a node to the announced stop of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Consent {
+pub(crate) enum StopConsent {
     None,
     /// The sender knows of the stop.
     Heard,
-    /// The sender leads, and has a quorum without the node.
+    /// The sender is the leader, and has a quorum without the stopping node.
     Granted,
 }
 
-/// Two indices by which the user of a group finds out when an entry is in force on all nodes.
+/// Two log indices by which the user of a group finds out when a marked entry has taken effect on all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Marks {
-    /// The last such entry that a node has applied.
+pub struct EffectMarks {
+    /// The index of the last marked entry that the node has applied.
     pub applied: u64,
-    /// The last one that is in force there.
+    /// The index of the last marked entry that has taken effect on the node.
     pub in_force: u64,
 }
 
@@ -153,7 +155,7 @@ pub struct Marks {
 pub(crate) struct RaftEntry<'a> {
     pub index: u64,
     pub term: u64,
-    /// The data is a [`crate::plan::Change`]. Raft keeps it in the context of the entry.
+    /// True if the data is a membership [`crate::plan::Change`]. Raft keeps that in the context of the entry.
     pub is_change: bool,
     #[serde(borrow)]
     pub data: Raw<'a>,
@@ -184,7 +186,7 @@ impl RaftEntry<'_> {
     }
 }
 
-/// The kinds of messages that travel, by their numbers on the wire.
+/// The Raft message types that are sent between nodes. The index in this array is the number on the wire.
 const KINDS: [MessageType; 9] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -208,7 +210,7 @@ pub(crate) struct RaftMessage<'a> {
 }
 
 impl<'a> RaftMessage<'a> {
-    /// `None`: messages of this kind do not travel.
+    /// Returns `None` for a message type that is not sent between nodes.
     pub fn new(m: &'a Message) -> Option<RaftMessage<'a>> {
         Some(RaftMessage {
             kind: KINDS.iter().position(|kind| *kind == m.msg_type)?,
@@ -219,7 +221,7 @@ impl<'a> RaftMessage<'a> {
         })
     }
 
-    /// `None`: no replica sends such a message, and Raft might panic. It was decoded from `frame`.
+    /// Converts a message that was decoded from `frame`. Returns `None` for an invalid message, on which Raft might panic.
     pub fn to_message(&self, frame: &Bytes) -> Option<Message> {
         let [from, to, term, log_term, index, commit, commit_term, reject_hint] = self.numbers;
         let is_in_range = term > 0 && self.numbers[2..].iter().all(|number| *number < u64::MAX / 2);
@@ -238,7 +240,7 @@ impl<'a> RaftMessage<'a> {
             reject_hint,
             reject: self.reject,
             context: Bytes::copy_from_slice(self.context.0),
-            entries: self.entries.iter().map(|entry| entry.with_data(entry.data.keep(frame))).collect(),
+            entries: self.entries.iter().map(|entry| entry.with_data(entry.data.into_owned(frame))).collect(),
             ..Message::default()
         })
     }

@@ -1,4 +1,4 @@
-//! The part of one node in the group. Inputs are methods. [`Group::turn`] does the work that they have caused.
+//! One node's part of the Raft group. Inputs are method calls, and [`Group::turn`] does the work that they have caused.
 
 mod alone;
 mod apply;
@@ -21,112 +21,114 @@ mod verify;
 use bytes::Bytes;
 
 use crate::capacity::Capacity;
-use crate::clock::Clock;
+use crate::clock::LogClock;
 use crate::codec::{self, Raw};
-use crate::engine::{Engine, TICK_MS};
-use crate::entry::Progress;
-use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
-use crate::id::{Dice, GroupId, Rack, ReplicaId};
+use crate::engine::{RaftEngine, TICK_MS};
+use crate::entry::ApplyProgress;
+use crate::frame::{EffectMarks, Frame, RaftMessage, ReceiverInfo, Status};
+use crate::id::{GroupId, Rack, ReplicaId, SeededRng};
 use crate::journal::Journal;
-use crate::ledger::{Ledger, Proposal};
+use crate::ledger::{Proposal, ProposalLedger};
 use crate::lineage::{Lineage, Usage};
-use crate::notes::{Heard, Moment, Notes};
+use crate::notes::{ClockReadings, JournalNotes, ReportedProgress};
 use crate::peers::Peers;
-use crate::proposals::{Proposals, Purpose};
-use crate::{Effect, Event, Fork, Machine, NodeKey, Now, Recovery, Standing, Uptime};
+use crate::proposals::{ProposalTag, Proposals};
+use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, Recovery, Uptime};
 use checkpoints::Checkpoints;
-use install::Incoming;
+use install::IncomingSnapshot;
 use lead::Leadership;
-use loads::Loads;
-pub use outlook::Outlook;
-use reads::Reads;
-pub use report::{Report, Role};
+use loads::BlobLoads;
+pub use outlook::CommitOutlook;
+use reads::JournalReads;
+pub use report::{GroupReport, Role};
 pub use slow_disk::SlowDisk;
 
-/// Milliseconds between two statuses while nothing changes.
+/// Milliseconds between two status frames while nothing changes.
 const STATUS_MS: u64 = 200;
-/// Rounds of Raft in one turn. A long log is applied in many turns.
+/// Maximum number of Raft `Ready` rounds in one turn. A long log is applied in many turns.
 const ROUNDS_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     pub node: NodeKey,
-    /// Grows with each start of the node.
+    /// The run number of the process, which grows with each start of the node.
     pub run: u64,
-    /// Different for each node and each start.
+    /// The random seed, which has to differ for each node and each start.
     pub seed: u64,
-    /// The settings of this node ask for a group. It takes part in that of other nodes in any case.
+    /// True if the settings of this node ask for a Raft group. The node joins the group of other nodes in any case.
     pub is_wanted: bool,
-    /// The number of voters, while this node leads.
+    /// The target number of voters, which applies while this node is the leader.
     pub voters: usize,
-    /// The leader chooses voters of different racks. A node without one shares it with nobody.
+    /// The availability zone. The leader chooses voters of different racks; a node without a rack counts as a rack of its
+    /// own.
     pub rack: Option<Rack>,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
-    /// The work of the machine in one turn, in steps of its own. A larger entry takes several turns.
+    /// The work budget of the state machine for one turn, in its own units. A larger entry takes several turns.
     pub slice: u64,
-    /// Bytes a second that a leader sends from its disk.
+    /// Maximum number of bytes per second that a leader sends from its disk.
     pub move_rate: Option<u64>,
-    /// Milliseconds after which one of two nodes goes on without the other, if that is silent. See `group/alone.rs`.
+    /// Milliseconds after which a node of a two-node cluster continues without its silent peer. See `group/alone.rs`.
     pub alone_after: Option<u64>,
-    /// The latest version of the machine's rules that this node knows, counted from 0. Each entry names the latest one that all
-    /// replicas know.
+    /// The latest version of the state machine's rules that this node supports, counted from 0. Each entry names the latest
+    /// version that all replicas support.
     pub rules: u8,
-    /// Of the host, at the time 0 of [`Now::at`].
+    /// The uptime of the host at the time 0 of [`Now::at`].
     pub uptime: Uptime,
 }
 
-/// The time in which this node lacks the other one of two.
+/// The wait of a node for its silent peer in a two-node cluster, before it continues alone.
 #[derive(Clone, Copy)]
-struct Countdown {
+struct AloneCountdown {
     since: u64,
-    /// It never moves back: a new process of the other node has to send a status to end the countdown.
+    /// The deadline, which is never postponed: a new process of the other node has to send a status to end the countdown.
     until: u64,
 }
 
-/// `T`: the tag by which the user knows a proposal.
+/// One node's part of the Raft group, with its state machine `M`. `T` is the tag by which the caller identifies a proposal.
 pub struct Group<M: Machine, T> {
     setup: Setup,
-    dice: Dice,
+    dice: SeededRng,
     replica: ReplicaId,
     /// `None` until the group is founded here, or a snapshot has come.
-    engine: Option<Engine>,
+    engine: Option<RaftEngine>,
     machine: M,
     /// `Some` while the machine is in the middle of an entry.
-    progress: Option<Progress>,
-    ledger: Ledger,
-    clock: Clock,
+    progress: Option<ApplyProgress>,
+    ledger: ProposalLedger,
+    clock: LogClock,
     journal: Journal,
     lineage: Lineage,
     checkpoints: Checkpoints<M::Image>,
-    reads: Reads,
-    loads: Loads,
+    reads: JournalReads,
+    loads: BlobLoads,
     proposals: Proposals<T>,
     peers: Peers,
-    heard: Heard,
-    /// As last written to the journal.
-    noted: Heard,
+    heard: ReportedProgress,
+    /// The value of `heard` that was last written to the journal.
+    noted: ReportedProgress,
     leadership: Option<Leadership<M::Image>>,
     /// The last term in which this process has led.
     own_term: u64,
-    incoming: Option<Incoming<M::Loader>>,
-    /// The time since which it is up to this node to found the next generation.
+    incoming: Option<IncomingSnapshot<M::Loader>>,
+    /// The time since which this node is the survivor that has to found the next generation of the Raft log.
     heir_since: Option<u64>,
-    countdown: Option<Countdown>,
-    /// The id before a start with an incomplete last write. A power cut does that to a voter that has missed nothing.
+    countdown: Option<AloneCountdown>,
+    /// The replica id before a start with a torn last write. A power cut causes that even for a voter that has missed
+    /// nothing.
     torn_id: Option<ReplicaId>,
     /// The journal was intact at the start, and no other replica existed.
     was_only_copy: bool,
     /// The term of a leader whose log contradicts this one, and since when.
     contradicted: Option<(u64, u64)>,
-    /// See [`Group::set_may_found`].
+    /// True if this node may create a new Raft log, see [`Group::set_may_found`].
     may_found: bool,
     capacity: Capacity,
     /// The bytes of a snapshot for which the disk has no space.
     unfit_snapshot: Option<u64>,
-    /// At the last tick.
+    /// True if disk space was short at the last tick.
     lacked_disk: bool,
-    marks: Marks,
+    marks: EffectMarks,
     is_stopping: bool,
     /// The last status that was sent, and when.
     told: Option<(Status, u64)>,
@@ -139,7 +141,7 @@ impl<M: Machine, T> Group<M, T> {
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
         let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } =
             recovery;
-        let mut dice = Dice(setup.seed);
+        let mut dice = SeededRng(setup.seed);
         let mut group = Group {
             setup,
             replica: ReplicaId::new(setup.node, &mut dice),
@@ -147,13 +149,13 @@ impl<M: Machine, T> Group<M, T> {
             engine: None,
             machine,
             progress: None,
-            ledger: Ledger::default(),
-            clock: Clock::default(),
+            ledger: ProposalLedger::default(),
+            clock: LogClock::default(),
             lineage: Lineage::default(),
             checkpoints: Checkpoints::new(journal.end, 0),
             journal,
-            reads: Reads::default(),
-            loads: Loads::default(),
+            reads: JournalReads::default(),
+            loads: BlobLoads::default(),
             proposals: Proposals::new(salvaged),
             peers: Peers::default(),
             heard: notes.heard.clone(),
@@ -170,7 +172,7 @@ impl<M: Machine, T> Group<M, T> {
             capacity: Capacity::default(),
             unfit_snapshot: None,
             lacked_disk: false,
-            marks: Marks::default(),
+            marks: EffectMarks::default(),
             is_stopping: false,
             told: None,
             tick_at: 0,
@@ -178,15 +180,15 @@ impl<M: Machine, T> Group<M, T> {
         };
         match stored {
             Some(stored) => {
-                let has_others = stored.has_others || stored.log.has_changes();
-                group.resume(stored, notes.written, now);
+                let has_others = stored.has_others || stored.log.has_membership_changes();
+                group.resume_from_journal(stored, notes.written, now);
                 group.proposals.push_salvaged();
                 if is_damaged || (is_torn && has_others) {
                     let id = group.replica;
-                    group.give_up_id(Event::Damaged, now);
+                    group.renew_replica_id(Event::Damaged, now);
                     group.torn_id = (!is_damaged && !is_copy).then_some(id);
                 } else if is_copy && has_others {
-                    group.give_up_id(Event::OldCopy, now);
+                    group.renew_replica_id(Event::OldCopy, now);
                 }
             }
             None if is_damaged => {
@@ -198,10 +200,10 @@ impl<M: Machine, T> Group<M, T> {
         group
     }
 
-    /// Ends the part of this node, which changes its cluster. Returns an empty journal, and the effects that make it so.
-    /// `import`: the part of its state that it brings into the next cluster.
+    /// Wipes the replica of a node that changes its cluster. Returns an empty journal, and the effects that clear the disk.
+    /// `import` is the part of the state that the node brings into the next cluster.
     pub fn wipe(mut self, empty: M, import: Option<Fork>) -> (Recovery<M>, Vec<Effect>) {
-        import.into_iter().for_each(|fork| self.set_aside(fork));
+        import.into_iter().for_each(|fork| self.set_aside_for_import(fork));
         self.clear_journal();
         self.journal.is_used = false;
         let recovery =
@@ -209,7 +211,7 @@ impl<M: Machine, T> Group<M, T> {
         (recovery, self.out)
     }
 
-    pub fn slice(&self) -> u64 {
+    pub fn work_per_turn(&self) -> u64 {
         self.setup.slice
     }
 
@@ -217,39 +219,41 @@ impl<M: Machine, T> Group<M, T> {
         &self.machine
     }
 
-    /// For the output of the machine. Only entries may change its state.
+    /// Access to the state machine, only to take its output. Only Raft log entries may change its state.
     pub fn machine_mut(&mut self) -> &mut M {
         &mut self.machine
     }
 
     /// Sets all other nodes that the cluster knows of.
-    pub fn set_nodes(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: Now) {
+    pub fn set_nodes(&mut self, nodes: impl Iterator<Item = (NodeKey, MemberState)>, now: Now) {
         self.peers.set(nodes, now.at);
         self.heard.retain(|node| self.peers.is_member(node));
         if let Some(engine) = &mut self.engine
-            && engine.leader().is_some_and(|leader| self.peers.standing(leader.node()) != Standing::Running)
+            && engine
+                .leader()
+                .is_some_and(|leader| self.peers.member_state(leader.node()) != MemberState::Running)
         {
             engine.forget_leader();
         }
     }
 
-    /// Has all replicas apply these bytes once, after all earlier proposals of this node.
+    /// Proposes bytes that all replicas apply exactly once, after all earlier proposals of this node.
     pub fn propose(&mut self, tag: T, bytes: Vec<u8>)
     where
-        T: Purpose,
+        T: ProposalTag,
     {
         let is_for_client = tag.is_for_client() && !bytes.is_empty();
         self.proposals.push(Some(tag), self.applied(), bytes, is_for_client);
     }
 
-    /// The proposals that are not applied yet. If one is changed, all replicas apply the old one or all the new one.
-    pub fn unconfirmed(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Bytes)> {
+    /// The proposals that are not applied yet. If the caller changes one, all replicas apply the same version, old or new.
+    pub fn unconfirmed_proposals(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Bytes)> {
         let waiting = self.proposals.waiting.iter_mut();
         waiting.filter_map(|waiting| Some((waiting.tag.as_ref()?, &mut waiting.bytes)))
     }
 
     /// Drops the proposals of a node without a replica, as if they were applied.
-    pub fn withdraw(&mut self) {
+    pub fn withdraw_proposals(&mut self) {
         if self.engine.is_none() {
             self.proposals
                 .confirmed
@@ -266,89 +270,94 @@ impl<M: Machine, T> Group<M, T> {
         std::mem::take(&mut self.out)
     }
 
-    /// Tells the other nodes the marks of this one.
-    pub fn set_marks(&mut self, marks: Marks, now: Now) {
+    /// Sets the two progress indices of this node, and sends them to the other nodes if they have changed.
+    pub fn set_marks(&mut self, marks: EffectMarks, now: Now) {
         if marks != self.marks {
             self.marks = marks;
-            self.tell_status(now);
+            self.broadcast_status(now);
         }
     }
 
-    /// Asks for a group from now on, whatever [`Setup::is_wanted`] said.
-    pub fn want(&mut self) {
+    /// Asks for a Raft group from now on, even if [`Setup::is_wanted`] was false.
+    pub fn request_group(&mut self) {
         self.setup.is_wanted = true;
     }
 
-    /// The answer to [`Effect::Sync`].
+    /// Reports that an [`Effect::Sync`] is complete.
     pub fn synced(&mut self, address: u64) {
-        self.journal.synced(address);
+        self.journal.mark_synced(address);
     }
 
-    /// Takes a frame of another node. Malformed ones are dropped.
+    /// Handles a frame from another node. Malformed frames are dropped.
     pub fn receive(&mut self, from: NodeKey, bytes: &Bytes, now: Now) {
         let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
         match frame {
             Frame::Status(status) if status.replica.node() == from => {
                 // A leader that was silent has probably missed proposals.
-                if self.peers.silence(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
+                if self.peers.silence_ms(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
                     self.proposals.resend();
                 }
-                // Earlier releases do not say it.
+                // The status of an earlier release has no `settled` time.
                 let settled = status.settled.unwrap_or(now.unix);
                 if settled > 0 && status.group == self.id() {
-                    self.peers.settle(from, settled);
+                    self.peers.set_settled_time(from, settled);
                 }
-                if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
+                if self.peers.record_status(from, status, now.at)
+                    && self.peers.member_state(from) == MemberState::Running
+                {
                     self.told = None;
                 }
-                let is_downgraded = self.heard.of(from).is_some_and(|heard| heard.rules > status.rules);
+                let is_downgraded =
+                    self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
                 if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
                     // The node gets a snapshot in place of entries whose rules it does not know.
-                    engine.trim(u64::MAX, 0);
+                    engine.trim_archive(u64::MAX, 0);
                 }
-                self.heard.note(&status);
-                self.check_progress(&status, now);
+                self.heard.record_status(&status);
+                self.check_for_lost_entries(&status, now);
                 if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group)
                 {
                     engine.learn_commit(status.applied);
-                    self.note_use();
+                    self.mark_history_used();
                 }
             }
             Frame::Raft(group, message) if self.is_part_of(group, now) => {
-                self.step(from, &message, bytes, now)
+                self.receive_raft_message(from, &message, bytes, now)
             }
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
-                self.note_use();
+                self.mark_history_used();
                 if let Some(leadership) = &mut self.leadership {
-                    leadership.queue(proposal.with(proposal.bytes.keep(bytes)));
+                    leadership.queue(proposal.with_bytes(proposal.bytes.into_owned(bytes)));
                 }
             }
-            Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
-            Frame::Received { index, parts } => self.parts_received(from, index, parts, now),
-            Frame::Wanted(wanted) => self.find_for(from, wanted),
-            Frame::Found { ticket, blobs } => self.found_by(from, ticket, &blobs),
+            Frame::Snapshot { index, number, part } => {
+                self.receive_snapshot_part(from, index, number, part, now)
+            }
+            Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
+            Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
+            Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
             Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) => {}
         }
     }
 
-    fn step(&mut self, from: NodeKey, message: &RaftMessage<'_>, frame: &Bytes, now: Now) {
+    fn receive_raft_message(&mut self, from: NodeKey, message: &RaftMessage<'_>, frame: &Bytes, now: Now) {
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message(frame)) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
-        // Entries must not pile up in front of a disk that takes none.
+        // A follower ignores messages while its disk is stuck, so that entries do not pile up in memory.
         let has_capacity =
             engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
-        // The status of the sender may show that this replica must not vote.
+        // Wait for the first status of the sender, which may show that this replica must not vote.
         if !is_addressed
             || !has_capacity
-            || engine.is_overrun_by(&message)
+            || engine.would_overload(&message)
             || self.peers.last_status(from).is_none()
         {
             return;
         }
         if engine.is_contradicted_by(&message) {
-            self.note_contradiction(message.term, now);
+            self.record_log_conflict(message.term, now);
         } else if !engine.step(message) {
-            self.give_up_id(Event::Damaged, now);
+            self.renew_replica_id(Event::Damaged, now);
         }
     }
 
@@ -357,38 +366,38 @@ impl<M: Machine, T> Group<M, T> {
         if !self.is_active(now) {
             return;
         }
-        self.journal.time_syncs(now.at);
+        self.journal.record_sync_duration(now.at);
         let is_tick = now.at >= self.tick_at;
         if is_tick {
             self.tick_at = now.at + TICK_MS;
             self.lacked_disk = self.lacks_disk();
-            self.found_if_due(now);
+            self.found_generation_if_due(now);
             self.tick(now);
         }
         self.send_archived(now);
         self.machine.set_budget(self.setup.slice);
         for _ in 0..ROUNDS_MAX {
-            let has_worked = self.round(now);
-            self.note_role();
+            let has_worked = self.run_raft_round(now);
+            self.update_leadership();
             self.send_proposals(now);
             self.append_entry(now);
-            if !has_worked && !self.engine.as_ref().is_some_and(Engine::has_work) {
+            if !has_worked && !self.engine.as_ref().is_some_and(RaftEngine::has_work) {
                 break;
             }
         }
-        self.change_replicas(is_tick, now);
+        self.plan_membership_change(is_tick, now);
         self.advance_loads(now);
         self.send_snapshots(now);
-        self.confirm_parts(now);
+        self.confirm_snapshot_parts(now);
         self.trim_log();
         self.write_checkpoint(now);
         self.reads.end_turn(&mut self.journal, now, &mut self.out);
-        self.tell_status(now);
+        self.broadcast_status(now);
     }
 
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_round(&self.journal));
+        let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
         let has_work = (has_round && !self.checkpoints.is_required())
             || self.leadership.as_ref().is_some_and(is_sending);
@@ -396,21 +405,21 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn tick(&mut self, now: Now) {
-        let (is_superseded, notes) = (self.is_superseded(now), self.notes(now));
+        let (is_superseded, notes) = (self.is_superseded(now), self.journal_notes(now));
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };
         if !is_superseded {
             engine.tick(&mut self.dice);
         }
-        // Notes must not pile up in front of a disk that takes none.
+        // Write no changed notes while the disk is stuck, so that they do not pile up in memory.
         if engine.has_unwritten_commit() || (notes.heard != self.noted && !self.journal.is_stuck(now.at)) {
-            self.journal.append_notes(engine.note_commit(), &notes, &mut self.out);
+            self.journal.append_notes(engine.record_commit_index(), &notes, &mut self.out);
             self.noted = notes.heard;
         }
     }
 
-    fn notes(&self, now: Now) -> Notes {
-        let written = Moment { time: self.clock.read(now), unix: now.unix, uptime: self.uptime(now) };
-        Notes { written, heard: self.heard.clone() }
+    fn journal_notes(&self, now: Now) -> JournalNotes {
+        let written = ClockReadings { time: self.clock.read(now), unix: now.unix, uptime: self.uptime(now) };
+        JournalNotes { written, heard: self.heard.clone() }
     }
 
     fn uptime(&self, now: Now) -> Uptime {
@@ -419,15 +428,15 @@ impl<M: Machine, T> Group<M, T> {
 
     fn send_proposals(&mut self, now: Now) {
         let Some(leader) = self.leader(now) else { return };
-        // Proposals that only wait are no use of this history: they go to the next one if it is replaced.
-        if self.lineage.usage < Usage::Served && self.proposals.has_work_of_clients() {
-            self.note_use();
+        // Only a sent proposal marks this history as used. Waiting proposals go to the next history if this one is replaced.
+        if self.lineage.usage < Usage::Served && self.proposals.has_client_proposals() {
+            self.mark_history_used();
         }
         let (Some(engine), Setup { node, run, .. }) = (&self.engine, self.setup) else { return };
-        while let Some((number, waiting)) = self.proposals.next(engine.term(), now.at) {
+        while let Some((number, waiting)) = self.proposals.next_to_send(engine.term(), now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
-                Some(leadership) => leadership.queue(proposal.with(waiting.bytes.clone())),
+                Some(leadership) => leadership.queue(proposal.with_bytes(waiting.bytes.clone())),
                 None => self
                     .out
                     .push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),
@@ -435,7 +444,7 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn tell_status(&mut self, now: Now) {
+    fn broadcast_status(&mut self, now: Now) {
         let status = Status {
             group: self.id(),
             replica: self.replica,
@@ -444,26 +453,26 @@ impl<M: Machine, T> Group<M, T> {
             is_stopping: self.is_stopping,
             is_stuck: self.is_stuck(now),
             marks: self.marks,
-            last: self.engine.as_ref().map_or((0, 0), Engine::last),
-            applied: self.engine.as_ref().map_or((0, 0), Engine::last_applied),
+            last: self.engine.as_ref().map_or((0, 0), RaftEngine::last_entry_id),
+            applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
             rules: self.setup.rules,
             lacks_disk: self.lacks_disk(),
             lacks_memory: self.lacks_memory(),
             regard: None,
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
             rack: self.setup.rack,
-            memory_free: Some(self.capacity.memory_for_heavy()),
+            memory_free: Some(self.capacity.memory_above_reserve()),
             has_reserve: self.has_reserve(),
             has_too_many_blobs: self.has_too_many_blobs(),
             usage: self.lineage.usage,
             parent: self.lineage.parent_of_unserved(),
             is_failing: self.is_stuck(now) && !self.capacity.is_writable,
-            settled: Some(self.proposals.settled(now.unix)),
+            settled: Some(self.proposals.settled_time(now.unix)),
         };
         let is_known = |(told, at): (Status, u64)| {
-            // The steps of a stop wait for statuses.
+            // Send statuses more often while a node stops, because each step of a stop waits for them.
             let is_awaited =
-                || self.is_stopping || self.peers.statuses(now.at).any(|status| status.is_stopping);
+                || self.is_stopping || self.peers.recent_statuses(now.at).any(|status| status.is_stopping);
             let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
             let Status { last, applied, sync_ms, memory_free, settled, .. } = status;
             Status { last, applied, sync_ms, memory_free, settled, ..told } == status && is_recent
@@ -471,16 +480,16 @@ impl<M: Machine, T> Group<M, T> {
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));
             for node in self.peers.members() {
-                let status = Status { regard: Some(self.regard(node, now)), ..status };
+                let status = Status { regard: Some(self.receiver_info(node, now)), ..status };
                 self.out.push(Effect::Send(node, codec::encode(&Frame::Status(status))));
             }
         }
     }
 
-    fn regard(&self, node: NodeKey, now: Now) -> Regard {
-        let heard = self.heard.of(node).filter(|heard| heard.group == self.id());
+    fn receiver_info(&self, node: NodeKey, now: Now) -> ReceiverInfo {
+        let heard = self.heard.progress_of(node).filter(|heard| heard.group == self.id());
         let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
-        Regard { replica, applied, consent: self.consent(node, now) }
+        ReceiverInfo { replica, applied, consent: self.stop_consent(node, now) }
     }
 
     fn rack_of(&self, node: NodeKey) -> Option<Rack> {
@@ -504,8 +513,8 @@ impl<M: Machine, T> Group<M, T> {
         self.id() == Some(group) && !self.is_superseded(now)
     }
 
-    /// True if another node has a history that replaces that of this one.
+    /// True if another node has a Raft history that replaces the history of this node.
     fn is_superseded(&self, now: Now) -> bool {
-        self.peers.statuses(now.at).any(|status| status.group > self.id())
+        self.peers.recent_statuses(now.at).any(|status| status.group > self.id())
     }
 }

@@ -11,12 +11,12 @@ const SERIAL_BITS: u32 = 24;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeKey(u64);
 
-/// Stands for nodes that may fail together, such as those of an availability zone.
+/// Identifies a set of nodes that may fail together, such as an availability zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rack(u64);
 
 impl Rack {
-    pub fn named(name: &str) -> Rack {
+    pub fn from_name(name: &str) -> Rack {
         Rack(xxhash_rust::xxh3::xxh3_64(name.as_bytes()))
     }
 }
@@ -25,18 +25,19 @@ impl NodeKey {
     pub(crate) const NONE: NodeKey = NodeKey(0);
 
     /// The key of the node with this random UUID.
-    pub fn of(uuid: [u8; 16]) -> NodeKey {
+    pub fn from_uuid(uuid: [u8; 16]) -> NodeKey {
         NodeKey((u128::from_be_bytes(uuid) >> (64 + SERIAL_BITS)) as u64)
     }
 }
 
-/// A node with one journal. A node that may have lost records takes a new id: Raft relies on what a replica has promised.
+/// Identifies a node with one journal. A node that may have lost records takes a new id, as Raft relies on a replica's
+/// promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ReplicaId(pub u64);
 
 impl ReplicaId {
-    pub fn new(node: NodeKey, dice: &mut Dice) -> ReplicaId {
-        ReplicaId(node.0 << SERIAL_BITS | dice.within(1..1 << SERIAL_BITS))
+    pub fn new(node: NodeKey, dice: &mut SeededRng) -> ReplicaId {
+        ReplicaId(node.0 << SERIAL_BITS | dice.next_in_range(1..1 << SERIAL_BITS))
     }
 
     pub fn node(self) -> NodeKey {
@@ -44,10 +45,11 @@ impl ReplicaId {
     }
 }
 
-/// Identifies one history of the log. If two meet in a cluster, the greater one replaces the other.
+/// Identifies one history of the Raft log. If two histories meet in a cluster, the one with the greater id replaces the
+/// other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct GroupId {
-    /// Begins with 1, and grows when survivors go on without a quorum.
+    /// The generation begins with 1, and grows each time that surviving nodes continue without a quorum.
     pub generation: u32,
     /// Milliseconds since 1970.
     pub founded_at: Reverse<u64>,
@@ -55,10 +57,10 @@ pub(crate) struct GroupId {
 }
 
 /// Random numbers from a seed: a linear congruential generator, of which the upper bits are used.
-pub(crate) struct Dice(pub u64);
+pub(crate) struct SeededRng(pub u64);
 
-impl Dice {
-    pub fn within(&mut self, range: std::ops::Range<u64>) -> u64 {
+impl SeededRng {
+    pub fn next_in_range(&mut self, range: std::ops::Range<u64>) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         range.start + (self.0 >> 32) % (range.end - range.start)
     }

@@ -1,5 +1,5 @@
-//! The journal of a replica, in format 2 (ADR 0033): records that are only appended, and a checkpoint beside them. The checkpoint, the
-//! blobs that it names and the records behind its address are the replica. `recovery.rs` reads them.
+//! The journal of a replica, in format 2 (ADR 0033): append-only records, and a separate checkpoint. A replica consists of
+//! the checkpoint, the blobs that it names, and the records after its address. `recovery.rs` reads them.
 
 use std::collections::VecDeque;
 
@@ -10,101 +10,110 @@ use serde::{Deserialize, Serialize};
 use crate::archive::Archive;
 use crate::frame::RaftEntry;
 use crate::id::{GroupId, ReplicaId};
-use crate::ledger::Ledger;
+use crate::ledger::ProposalLedger;
 use crate::lineage::{Lineage, Usage};
 use crate::log::{Log, Replicas};
-use crate::notes::Notes;
+use crate::notes::JournalNotes;
 use crate::{Effect, codec};
 
 /// The first byte of a checkpoint.
 pub(crate) const FORMAT: u8 = 2;
-/// The bytes of a record begin so far behind its address. The driver has its length and checksum there.
+/// Size of the header before the bytes of a record. The driver stores the length and the checksum there.
 pub const RECORD_HEADER_BYTES: u64 = 20;
-/// The first byte of a record: a [`Turn`] and perhaps [`Notes`], blobs that are in no entry, or the mark of
-/// [`Usage::Served`], which earlier versions skip.
+/// The first byte of a record gives its type: a [`RaftRecord`] with optional [`JournalNotes`], blobs that are in no entry,
+/// or the mark of [`Usage::Served`], which earlier versions skip.
 const TURN: u8 = 0;
 const BLOBS: u8 = 1;
 pub(crate) const USED: u8 = 2;
-/// A disk counts as stuck when a sync has taken so long. A sync may have to wait as long for the one before.
+/// A disk counts as stuck when a sync takes this many milliseconds. A sync may first wait as long for the previous sync.
 pub(crate) const STUCK_MS: u64 = 2_000;
-/// Milliseconds after the last sync for which the times of the last syncs count.
+/// Milliseconds after the last sync for which the measured sync durations stay valid.
 const TIMES_FRESH_MS: u64 = 60_000;
 /// Entries with fewer bytes are quicker to copy than to share.
 const SHARED_BYTES_MIN: usize = 512;
 
-/// The state of Raft, and new entries.
+/// One Raft write to the journal: the hard state, and new entries.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Turn<'a> {
-    pub state: State,
+pub(crate) struct RaftRecord<'a> {
+    pub state: StoredHardState,
     #[serde(borrow)]
     pub entries: Vec<RaftEntry<'a>>,
 }
 
-impl<'a> Turn<'a> {
-    /// `None` for other records.
-    pub fn decode(record: &'a [u8]) -> Option<(Turn<'a>, Option<Notes>)> {
+impl<'a> RaftRecord<'a> {
+    /// Decodes a Raft record and its optional notes. Returns `None` for other record types.
+    pub fn decode(record: &'a [u8]) -> Option<(RaftRecord<'a>, Option<JournalNotes>)> {
         let mut bytes = record.strip_prefix(&[TURN])?;
         Some((codec::take(&mut bytes)?, codec::take(&mut bytes)))
     }
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct State {
+pub(crate) struct StoredHardState {
     pub replica: ReplicaId,
     pub term: u64,
     pub vote: u64,
     pub commit: u64,
 }
 
-impl State {
-    pub fn new(replica: ReplicaId, &HardState { term, vote, commit, .. }: &HardState) -> State {
-        State { replica, term, vote, commit }
+impl StoredHardState {
+    pub fn new(replica: ReplicaId, &HardState { term, vote, commit, .. }: &HardState) -> StoredHardState {
+        StoredHardState { replica, term, vote, commit }
     }
 }
 
 /// The addresses of an entry: of its record, of the next record, and of its data.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Location {
+pub(crate) struct EntryLocation {
     pub record: u64,
     pub end: u64,
     pub data: u64,
 }
 
-/// Everything that a snapshot has beside the image of the machine.
+/// The metadata of a snapshot: everything except the image of the state machine.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct SnapshotHead {
     pub group: GroupId,
-    /// Of the last entry that the image includes.
+    /// Index and term of the last entry that the image includes.
     pub index: u64,
     pub term: u64,
     pub replicas: Replicas,
-    pub ledger: Ledger,
+    pub ledger: ProposalLedger,
 }
 
 /// The first piece of a checkpoint. The pieces of the image follow.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Opening<'a> {
-    /// Of the first record that is later than the checkpoint.
+pub(crate) struct CheckpointHeader<'a> {
+    /// The address of the first record that is later than the checkpoint.
     pub address: u64,
-    pub head: Head,
+    pub head: SnapshotHead,
     pub lineage: Lineage,
-    pub notes: Notes,
+    pub notes: JournalNotes,
     pub archive: Archive,
-    /// With the entries that are not applied yet.
+    /// The Raft hard state, with the entries that are not applied yet.
     #[serde(borrow)]
-    pub turn: Turn<'a>,
-    pub locations: Vec<Location>,
+    pub turn: RaftRecord<'a>,
+    pub locations: Vec<EntryLocation>,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
 }
 
-impl<'a> Opening<'a> {
-    pub fn new(address: u64, head: Head, replica: ReplicaId, log: &'a Log) -> Opening<'a> {
+impl<'a> CheckpointHeader<'a> {
+    pub fn new(address: u64, head: SnapshotHead, replica: ReplicaId, log: &'a Log) -> CheckpointHeader<'a> {
         let (entries, locations) =
-            log.located_since(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
+            log.located_entries_after(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
         let (turn, (lineage, notes, usage)) =
-            (Turn { state: State::new(replica, &log.state), entries }, Default::default());
-        Opening { address, head, lineage, notes, archive: log.archive.clone(), turn, locations, usage }
+            (RaftRecord { state: StoredHardState::new(replica, &log.state), entries }, Default::default());
+        CheckpointHeader {
+            address,
+            head,
+            lineage,
+            notes,
+            archive: log.archive.clone(),
+            turn,
+            locations,
+            usage,
+        }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -114,39 +123,44 @@ impl<'a> Opening<'a> {
     }
 }
 
-/// The writing side.
+/// The write side of the journal: assigns addresses, and tracks disk syncs.
 #[derive(Default)]
 pub(crate) struct Journal {
     /// The address of the next record.
     pub end: u64,
-    /// It has records or a checkpoint.
+    /// True if the journal has records or a checkpoint.
     pub is_used: bool,
     /// The records before this address are on disk.
     synced: u64,
-    /// Syncs under way, with the times at which they were asked for.
+    /// Pending syncs: the address of each, and the time at which it was requested.
     syncs: VecDeque<(u64, u64)>,
-    /// The beginning of a sync that has ended since the last turn.
+    /// The start time of a sync that has ended since the last turn.
     ended: Option<u64>,
-    /// The end of the last sync, and the milliseconds that the last ones have taken.
+    /// The time at which the last sync ended, and the durations of the last syncs in milliseconds.
     progress_at: u64,
     times: [Option<u64>; 4],
     tickets: u64,
 }
 
 impl Journal {
-    pub fn behind(end: u64) -> Journal {
+    pub fn ending_at(end: u64) -> Journal {
         Journal { end, is_used: end > 0, ..Journal::default() }
     }
 
-    /// Writes a [`Turn`] without a copy of large entries. Returns their locations.
-    pub fn append_turn(&mut self, state: State, entries: &[Entry], out: &mut Vec<Effect>) -> Vec<Location> {
+    /// Writes a [`RaftRecord`] without copying large entries. Returns the locations of the entries.
+    pub fn append_raft_record(
+        &mut self,
+        state: StoredHardState,
+        entries: &[Entry],
+        out: &mut Vec<Effect>,
+    ) -> Vec<EntryLocation> {
         let (record, mut pieces, mut open) = (self.end, Vec::new(), Vec::with_capacity(128));
         let (mut open_at, mut locations) = (record + RECORD_HEADER_BYTES, Vec::with_capacity(entries.len()));
         codec::put(&mut open, &(TURN, state, entries.len()));
         for entry in entries {
             let RaftEntry { index, term, is_change, data } = entry.into();
             codec::put(&mut open, &(index, term, is_change, data.0.len()));
-            locations.push(Location { record, end: 0, data: open_at + open.len() as u64 });
+            locations.push(EntryLocation { record, end: 0, data: open_at + open.len() as u64 });
             if is_change || data.0.len() < SHARED_BYTES_MIN {
                 open.extend_from_slice(data.0);
             } else {
@@ -160,18 +174,18 @@ impl Journal {
         locations
     }
 
-    pub fn append_notes(&mut self, state: State, notes: &Notes, out: &mut Vec<Effect>) {
+    pub fn append_notes(&mut self, state: StoredHardState, notes: &JournalNotes, out: &mut Vec<Effect>) {
         let mut record = vec![TURN];
-        codec::put(&mut record, &(Turn { state, entries: Vec::new() }, notes));
+        codec::put(&mut record, &(RaftRecord { state, entries: Vec::new() }, notes));
         self.push(vec![record.into()], out);
     }
 
-    pub fn append_use(&mut self, out: &mut Vec<Effect>) {
+    pub fn append_used_mark(&mut self, out: &mut Vec<Effect>) {
         self.push(vec![Bytes::from_static(&[USED])], out);
     }
 
     /// The address that the bytes of the next [`Journal::append_blobs`] get.
-    pub fn next_blob(&self) -> u64 {
+    pub fn next_blob_address(&self) -> u64 {
         self.end + RECORD_HEADER_BYTES + 1
     }
 
@@ -195,14 +209,14 @@ impl Journal {
         self.end
     }
 
-    /// The same, unless an earlier one reaches an address.
+    /// Asks for a sync, unless an earlier sync already covers `address`.
     pub fn sync_up_to(&mut self, address: u64, now: u64, out: &mut Vec<Effect>) {
         if self.syncs.back().map_or(self.synced, |(last, _)| *last) < address {
             self.sync(now, out);
         }
     }
 
-    pub fn synced(&mut self, address: u64) {
+    pub fn mark_synced(&mut self, address: u64) {
         self.synced = self.synced.max(address);
         if let Some((_, since)) = self.syncs.front().filter(|(sync, _)| *sync <= address) {
             self.ended.get_or_insert(self.progress_at.max(*since));
@@ -210,8 +224,8 @@ impl Journal {
         self.syncs.retain(|(sync, _)| *sync > address);
     }
 
-    /// Called in each turn.
-    pub fn time_syncs(&mut self, now: u64) {
+    /// Records the duration of a sync that has ended. Called in each turn.
+    pub fn record_sync_duration(&mut self, now: u64) {
         if let Some(began) = self.ended.take() {
             (self.times[0], self.progress_at) = (Some(now.saturating_sub(began)), now);
             self.times.rotate_left(1);
@@ -225,8 +239,8 @@ impl Journal {
         (now < self.progress_at + TIMES_FRESH_MS).then_some((shortest, longest))
     }
 
-    /// A number by which the driver answers an effect.
-    pub fn ticket(&mut self) -> u64 {
+    /// Returns a new request id, with which the driver answers an effect.
+    pub fn next_ticket(&mut self) -> u64 {
         self.tickets += 1;
         self.tickets
     }

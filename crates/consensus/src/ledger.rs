@@ -12,94 +12,95 @@ use crate::codec::Raw;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct EntryHead {
     pub time: LogTime,
-    /// Nodes that the leader does not hear.
+    /// Nodes from which the leader receives nothing.
     pub lost: Vec<NodeKey>,
     /// Lost nodes that cannot return.
     pub forgotten: Vec<NodeKey>,
 }
 
-/// See [`crate::Position`].
+/// The logical time and the wall-clock time of an entry, see [`crate::EntryInfo`].
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogTime {
     pub time: u64,
     pub unix: u64,
 }
 
-/// Its bytes are a [`crate::codec::Raw`] in frames and entries.
+/// One proposal of a node. In frames and entries, `B` is [`crate::codec::Raw`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Proposal<B> {
     pub node: NodeKey,
-    /// Grows with each start of the node.
+    /// The run number of the proposing process, which grows with each start of the node.
     pub run: u64,
-    /// Counts from 1 in each run.
+    /// The sequence number of the proposal, which counts from 1 in each run.
     pub number: u64,
     pub seen: u64,
     pub bytes: B,
 }
 
 impl<'a> Proposal<Raw<'a>> {
-    /// Opens an entry and names its [`crate::Position::rules`]. Its number 0 is never the next one, so earlier versions skip it.
-    /// `settled` has the encoded times of [`crate::Machine::lose`] for the lost and the forgotten nodes.
-    pub fn naming(rules: u8, settled: &'a [u8]) -> Self {
+    /// A pseudo-proposal that opens an entry and names its [`crate::EntryInfo::rules`]. It has the number 0, so earlier
+    /// versions skip it. `settled` has the encoded times of [`crate::Machine::apply_node_loss`] for the lost and the
+    /// forgotten nodes.
+    pub fn rules_marker(rules: u8, settled: &'a [u8]) -> Self {
         Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(settled) }
     }
 
-    pub fn named_rules(&self) -> Option<u8> {
+    pub fn rules_version(&self) -> Option<u8> {
         self.seen.try_into().ok().filter(|_| self.number == 0)
     }
 }
 
 impl<B> Proposal<B> {
     /// The same proposal, with its bytes in another form.
-    pub fn with<C>(&self, bytes: C) -> Proposal<C> {
+    pub fn with_bytes<C>(&self, bytes: C) -> Proposal<C> {
         let &Proposal { node, run, number, seen, .. } = self;
         Proposal { node, run, number, seen, bytes }
     }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Ledger {
-    /// Of the last entry.
+pub(crate) struct ProposalLedger {
+    /// The time of the last entry.
     pub time: LogTime,
-    pub origins: BTreeMap<NodeKey, Origin>,
+    pub origins: BTreeMap<NodeKey, LastProposal>,
 }
 
 /// The last proposal of a node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct LastProposal {
     run: u64,
     number: u64,
-    /// An entry has named the node as lost since.
+    /// True if a later entry has declared the node lost.
     pub is_lost: bool,
 }
 
-impl Ledger {
-    /// Counts a proposal if it is the next one of its node.
+impl ProposalLedger {
+    /// Accepts a proposal, and returns true, if it is the next in the sequence of its node.
     pub fn admit<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) -> bool {
         let is_outdated = self.origins.get(&node).is_some_and(|origin| origin.run > run);
-        let is_next = !is_outdated && number == self.count(node, run) + 1;
+        let is_next = !is_outdated && number == self.admitted_count(node, run) + 1;
         if is_next {
-            self.origins.insert(node, Origin { run, number, is_lost: false });
+            self.origins.insert(node, LastProposal { run, number, is_lost: false });
         }
         is_next
     }
 
-    /// Makes a proposal the next one of its node.
-    pub fn expect<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) {
+    /// Adjusts the ledger so that this proposal is the next in the sequence of its node.
+    pub fn expect_next<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) {
         self.origins
-            .extend(number.checked_sub(1).map(|number| (node, Origin { run, number, is_lost: false })));
+            .extend(number.checked_sub(1).map(|number| (node, LastProposal { run, number, is_lost: false })));
     }
 
     /// False if an earlier ledger has a later proposal of some node.
-    pub fn includes(&self, earlier: &Ledger) -> bool {
-        let includes = |(node, old): (&NodeKey, &Origin)| {
+    pub fn includes(&self, earlier: &ProposalLedger) -> bool {
+        let includes = |(node, old): (&NodeKey, &LastProposal)| {
             self.origins.get(node).is_none_or(|new| (new.run, new.number) >= (old.run, old.number))
         };
         earlier.origins.iter().all(includes)
     }
 
     /// The number of proposals of one run that were admitted.
-    pub fn count(&self, node: NodeKey, run: u64) -> u64 {
+    pub fn admitted_count(&self, node: NodeKey, run: u64) -> u64 {
         self.origins.get(&node).filter(|origin| origin.run == run).map_or(0, |origin| origin.number)
     }
 }
@@ -110,7 +111,7 @@ mod tests {
 
     #[test]
     fn repeats_gaps_and_proposals_of_earlier_runs_are_not_admitted() {
-        let (mut ledger, node) = (Ledger::default(), NodeKey::of([1; 16]));
+        let (mut ledger, node) = (ProposalLedger::default(), NodeKey::from_uuid([1; 16]));
         let offered = [(5, 2), (5, 1), (5, 1), (5, 3), (5, 2), (6, 2), (6, 1), (5, 3), (5, 1), (6, 2)];
         let admitted = offered
             .into_iter()

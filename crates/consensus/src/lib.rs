@@ -2,7 +2,8 @@
 //! that of the crate `raft`. This crate adds what that leaves open: who takes part, the journal, snapshots, and proposals that are
 //! applied once and in order. It knows nothing of MQTT, and has no clock, sockets, threads or randomness of its own.
 //!
-//! [`Group`] is the machine. Its driver brings frames, time and the members of the cluster, and carries out its [`Effect`]s.
+//! [`Group`] is the main type. Its driver passes in frames, time and the members of the cluster, and carries out its
+//! [`Effect`]s.
 #![forbid(unsafe_code)]
 
 mod archive;
@@ -29,39 +30,40 @@ mod plan;
 mod proposals;
 mod recovery;
 
-pub use blob::{Blob, Contents, Draft, Live, Moves, Written};
+pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
 pub use capacity::{Capacity, Shortage};
-pub use effect::{Checkpoint, Effect, Event, Read};
-pub use format_1::Conversion;
-pub use frame::Marks;
-pub use group::{Group, Outlook, Report, Role, Setup, SlowDisk};
+pub use effect::{CheckpointStep, Effect, Event, JournalRead};
+pub use format_1::Format1Converter;
+pub use frame::EffectMarks;
+pub use group::{CommitOutlook, Group, GroupReport, Role, Setup, SlowDisk};
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;
-pub use machine::{Image, Machine, Position, Size, Work};
-pub use peers::Standing;
-pub use proposals::Purpose;
+pub use machine::{EntryInfo, Image, Machine, StateSize, WorkSinceCheckpoint};
+pub use peers::MemberState;
+pub use proposals::ProposalTag;
 pub use recovery::Recovery;
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
-/// A node that knows these [`Setup::rules`] also knows the snapshots of format 2, and the frames for damaged blobs.
+/// A node that supports this version of [`Setup::rules`] also supports snapshots of format 2, and the frames for damaged
+/// blobs.
 pub const FORMAT_2_RULES: u8 = 2;
 
-/// A moment by both clocks of a node, in milliseconds.
+/// The current time by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
-    /// Monotonic.
+    /// The monotonic clock.
     pub at: u64,
-    /// Since 1970.
+    /// The wall clock, since 1970.
     pub unix: u64,
 }
 
-/// A reading of the host's clock that nobody can set. It outlives a process, but not a boot.
+/// A reading of the host's uptime clock, which cannot be set. It continues across process restarts, but not across a reboot.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Uptime {
-    /// Different for each host and each boot. 0: unknown.
+    /// An id that differs for each host and each boot, or 0 if it is unknown.
     pub boot: u64,
     pub ms: u64,
 }

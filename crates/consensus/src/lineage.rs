@@ -1,4 +1,5 @@
-//! The earlier generations of a log. If one history replaces another, they tell which part of that one has to be imported (ADR 0034).
+//! The earlier generations of a Raft log. If one history replaces another, they tell which part of the loser to import (ADR
+//! 0034).
 
 use std::cmp::Reverse;
 
@@ -9,10 +10,10 @@ use crate::id::GroupId;
 
 const ANCESTORS_MAX: usize = 64;
 
-/// The beginning of the part of a history that another one lacks. The default is all of it.
+/// The point from which a Raft history has entries that another history lacks. The default value means the whole history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
-    /// The last entry that both have.
+    /// The index of the last entry that both histories have.
     pub index: u64,
     /// The blobs of later entries have this address or a higher one.
     pub address: u64,
@@ -20,85 +21,88 @@ pub struct Fork {
 
 /// A log up to the entry with this term and index.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Prefix(pub GroupId, pub (u64, u64));
+pub(crate) struct LogPrefix(pub GroupId, pub (u64, u64));
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lineage {
-    /// The logs that this one continues, the oldest first. Format 1 does not tell them.
-    pub ancestors: Vec<Prefix>,
-    pub founding: Option<Founding>,
-    /// A checkpoint has it at the end of its opening, where earlier versions ignore it.
+    /// The logs that this log continues, oldest first. Format 1 does not record them.
+    pub ancestors: Vec<LogPrefix>,
+    pub founding: Option<GenerationStart>,
+    /// A checkpoint stores this field at the end of its header instead, where earlier versions ignore it.
     #[serde(skip)]
     pub usage: Usage,
 }
 
-/// The use that clients have made of a history since its node went on alone. Of two histories the more used one stays (ADR 0063).
+/// The extent to which clients have used a history since its node went on alone. Of two histories the more used one wins
+/// (ADR 0063).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Usage {
     Unused,
-    /// Clients have held their sessions, and have asked for nothing.
+    /// Clients have stayed connected to their sessions, but have made no request.
     Connected,
-    /// Also each history that did not begin alone, or that another node has shared.
+    /// Clients have made requests. Also applies to each history that did not begin alone, or that another node has shared.
     #[default]
     Served,
 }
 
-/// This replica has founded its generation.
+/// The point at which this replica has founded its generation of the Raft log.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Founding {
-    /// The entries that were committed by then.
-    pub committed: Prefix,
+pub(crate) struct GenerationStart {
+    /// The entries that were committed when the generation was founded.
+    pub committed: LogPrefix,
     pub address: u64,
-    /// The other one of two nodes, until it is back or removed.
+    /// The missing peer of a two-node cluster, until it is back or removed.
     pub without: Option<NodeKey>,
 }
 
-impl Prefix {
-    pub fn is_in(self, ancestors: &[Prefix]) -> bool {
-        let Prefix(own, (term, index)) = self;
-        ancestors.iter().any(|Prefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
+impl LogPrefix {
+    pub fn is_in(self, ancestors: &[LogPrefix]) -> bool {
+        let LogPrefix(own, (term, index)) = self;
+        ancestors.iter().any(|LogPrefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
     }
 }
 
 impl Lineage {
-    pub fn found(&mut self, parent: Prefix, founding: Founding) {
+    pub fn record_new_generation(&mut self, parent: LogPrefix, founding: GenerationStart) {
         self.ancestors.push(parent);
         self.ancestors.drain(..self.ancestors.len().saturating_sub(ANCESTORS_MAX));
         self.founding = Some(founding);
     }
 
-    /// See [`crate::frame::Status::parent`].
+    /// The parent log and its last committed index, if no client has used this history. See
+    /// [`crate::frame::Status::parent`].
     pub fn parent_of_unserved(&self) -> Option<(GroupId, u64)> {
-        let Prefix(group, (_, index)) = self.founding.filter(|_| self.usage < Usage::Served)?.committed;
+        let LogPrefix(group, (_, index)) = self.founding.filter(|_| self.usage < Usage::Served)?.committed;
         Some((group, index))
     }
 
-    /// True if this history, `own`, began alone, and the other node has begun `other` in the same way.
+    /// True if the local history `own` began without the peer, and the peer has begun `other` in the same way.
     pub fn is_rival(&self, own: GroupId, other: GroupId) -> bool {
         self.founding.is_some_and(|founding| founding.without.is_some())
             && other != own
-            && self.ancestors.iter().all(|Prefix(ancestor, _)| *ancestor != other)
+            && self.ancestors.iter().all(|LogPrefix(ancestor, _)| *ancestor != other)
     }
 
-    /// Damaged entries of the log `of` are skipped, so the state is not that of the log any more. Returns the least of all
-    /// histories, which any other one replaces.
-    pub fn leave_gap(&mut self, of: GroupId) -> GroupId {
-        if self.before_gap(of).is_none() {
-            *self = Lineage { ancestors: vec![Prefix(of, (0, 0))], ..Lineage::default() };
+    /// Records that damaged entries of the log `of` are skipped, so that the state no longer matches that log. Returns the
+    /// lowest history id, which any other history replaces.
+    pub fn record_gap(&mut self, of: GroupId) -> GroupId {
+        if self.log_before_gap(of).is_none() {
+            *self = Lineage { ancestors: vec![LogPrefix(of, (0, 0))], ..Lineage::default() };
         }
-        least(of)
+        lowest_group_id(of)
     }
 
     /// The log of which `group` is a copy with a gap.
-    fn before_gap(&self, group: GroupId) -> Option<GroupId> {
-        self.ancestors.first().filter(|_| group == least(group)).map(|Prefix(of, _)| *of)
+    fn log_before_gap(&self, group: GroupId) -> Option<GroupId> {
+        self.ancestors.first().filter(|_| group == lowest_group_id(group)).map(|LogPrefix(of, _)| *of)
     }
 
-    /// `None` if the history `group` with these ancestors has all that is `applied` here.
-    pub fn fork(&self, applied: Prefix, group: GroupId, ancestors: &[Prefix]) -> Option<Fork> {
-        let includes = |prefix: Prefix| prefix.is_in(ancestors);
-        if let Some(whole) = self.before_gap(applied.0) {
-            return (group != whole && !includes(Prefix(whole, applied.1))).then(Fork::default);
+    /// The point from which local entries have to be imported into the history `group`. `None` if it has all that is
+    /// `applied` here.
+    pub fn find_fork(&self, applied: LogPrefix, group: GroupId, ancestors: &[LogPrefix]) -> Option<Fork> {
+        let includes = |prefix: LogPrefix| prefix.is_in(ancestors);
+        if let Some(whole) = self.log_before_gap(applied.0) {
+            return (group != whole && !includes(LogPrefix(whole, applied.1))).then(Fork::default);
         }
         // With format 1 only the longest log founds a generation.
         let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;
@@ -108,6 +112,6 @@ impl Lineage {
     }
 }
 
-fn least(of: GroupId) -> GroupId {
+fn lowest_group_id(of: GroupId) -> GroupId {
     GroupId { generation: 1, founded_at: Reverse(u64::MAX), ..of }
 }

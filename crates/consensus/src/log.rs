@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive::Archive;
 use crate::id::ReplicaId;
-use crate::journal::{Location, State, Turn};
+use crate::journal::{EntryLocation, RaftRecord, StoredHardState};
 use crate::plan::Change;
 
 /// The replicas of a group.
@@ -23,7 +23,7 @@ impl Replicas {
         self.voters.iter().chain(&self.learners).copied()
     }
 
-    /// Does what Raft does with a change: it refuses to take the last vote.
+    /// Applies a membership change as Raft does: a change that would remove the last voter is ignored.
     pub fn apply(&mut self, change: Change) {
         let (Change::Learner(id) | Change::Voter(id) | Change::Remove(id)) = change;
         if self.voters == [id] {
@@ -53,24 +53,24 @@ impl Replicas {
 
 #[derive(Clone, Default)]
 pub(crate) struct Log {
-    /// The entries that are applied.
+    /// The index of the applied entries on disk.
     pub archive: Archive,
-    /// The entries behind the index `unloaded`, and their bytes.
-    entries: VecDeque<(Entry, Location)>,
+    /// The entries in memory, which follow the index `unloaded`, and their size in bytes.
+    entries: VecDeque<(Entry, EntryLocation)>,
     unloaded: u64,
     bytes: u64,
     /// Spans of the archive that were read for other replicas.
     pub restored: Vec<Vec<Entry>>,
-    /// As of the last entry that was applied.
+    /// The membership as of the last applied entry.
     pub replicas: Replicas,
-    /// As last written to the journal.
+    /// The Raft hard state as last written to the journal.
     pub state: HardState,
 }
 
 impl Log {
-    /// A log that goes on behind a committed entry.
-    pub fn after(index: u64, term: u64, replicas: Replicas) -> Log {
-        Log::new(Archive::after(index, term), replicas)
+    /// An empty log that continues after a committed entry.
+    pub fn empty_after(index: u64, term: u64, replicas: Replicas) -> Log {
+        Log::new(Archive::empty_after(index, term), replicas)
     }
 
     pub fn new(archive: Archive, replicas: Replicas) -> Log {
@@ -83,24 +83,29 @@ impl Log {
         self.unloaded + self.entries.len() as u64
     }
 
-    /// Adds an entry in place of those from its index on. Returns false if it does not fit.
-    pub fn append(&mut self, entry: Entry, at: Location) -> bool {
+    /// Appends an entry, and drops any entries from its index on. Returns false if it would leave a gap or replace an
+    /// applied entry.
+    pub fn append(&mut self, entry: Entry, at: EntryLocation) -> bool {
         if !(self.archive.last + 1..=self.last() + 1).contains(&entry.index) {
             return false;
         }
         while let Some((replaced, _)) = self.entries.pop_back_if(|(last, _)| last.index >= entry.index) {
-            self.bytes -= size(&replaced);
+            self.bytes -= entry_bytes(&replaced);
         }
-        self.bytes += size(&entry);
+        self.bytes += entry_bytes(&entry);
         self.entries.push_back((entry, at));
         true
     }
 
-    /// The same for a turn from the journal.
-    pub fn add(&mut self, turn: &Turn<'_>, locations: impl IntoIterator<Item = Location>) -> bool {
+    /// Appends the entries and the hard state of a journal record. Returns false if they do not follow the earlier entries.
+    pub fn append_record(
+        &mut self,
+        turn: &RaftRecord<'_>,
+        locations: impl IntoIterator<Item = EntryLocation>,
+    ) -> bool {
         let fits = turn.entries.iter().zip(locations).all(|(entry, at)| self.append(entry.into(), at));
         if fits {
-            let State { term, vote, commit, .. } = turn.state;
+            let StoredHardState { term, vote, commit, .. } = turn.state;
             let commit = commit.clamp(self.archive.last, self.last());
             self.state = HardState { term, vote, commit, ..HardState::default() };
         }
@@ -108,28 +113,31 @@ impl Log {
     }
 
     /// True if an entry in memory changes the replicas.
-    pub fn has_changes(&self) -> bool {
-        self.since(0).any(|entry| entry.entry_type != EntryType::EntryNormal)
+    pub fn has_membership_changes(&self) -> bool {
+        self.entries_after(0).any(|entry| entry.entry_type != EntryType::EntryNormal)
     }
 
-    /// The entries in memory behind an index.
-    pub fn since(&self, index: u64) -> impl DoubleEndedIterator<Item = &Entry> {
-        self.located_since(index).map(|(entry, _)| entry)
+    /// The entries in memory after `index`.
+    pub fn entries_after(&self, index: u64) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.located_entries_after(index).map(|(entry, _)| entry)
     }
 
-    pub fn located_since(&self, index: u64) -> impl DoubleEndedIterator<Item = &(Entry, Location)> {
+    pub fn located_entries_after(
+        &self,
+        index: u64,
+    ) -> impl DoubleEndedIterator<Item = &(Entry, EntryLocation)> {
         self.entries.range((index.saturating_sub(self.unloaded) as usize).min(self.entries.len())..)
     }
 
-    /// Of an entry in memory.
-    pub fn location(&self, index: u64) -> Location {
+    /// The journal addresses of an entry that is in memory.
+    pub fn location(&self, index: u64) -> EntryLocation {
         self.entries[(index - self.unloaded - 1) as usize].1
     }
 
     /// The address of the first entry.
     pub fn first_record(&self) -> Option<u64> {
-        let unapplied = || self.located_since(self.archive.last).next().map(|(_, at)| at.record);
-        self.archive.records().map(|records| records.start).or_else(unapplied)
+        let unapplied = || self.located_entries_after(self.archive.last).next().map(|(_, at)| at.record);
+        self.archive.record_range().map(|records| records.start).or_else(unapplied)
     }
 
     pub fn archive_up_to(&mut self, applied: u64, span_bytes: u64) {
@@ -139,32 +147,33 @@ impl Log {
         }
     }
 
-    /// Drops entries up to `applied` from memory: those that the archive has forgotten, and others while all have more bytes than `kept`.
+    /// Drops entries up to `applied` from memory if the archive has dropped them, or while memory holds more than `kept`
+    /// bytes.
     pub fn unload(&mut self, applied: u64, kept: u64) {
         while (self.bytes > kept || self.unloaded < self.archive.base)
             && let Some((first, _)) = self.entries.pop_front_if(|(first, _)| first.index <= applied)
         {
-            (self.bytes, self.unloaded) = (self.bytes - size(&first), first.index);
+            (self.bytes, self.unloaded) = (self.bytes - entry_bytes(&first), first.index);
         }
     }
 
-    /// True if only the archive has an entry.
+    /// True if the entry with this index is only on disk, and not in memory.
     pub fn is_unloaded(&self, index: u64) -> bool {
         (self.archive.base + 1..=self.unloaded).contains(&index)
     }
 
-    /// The restored entries from an index on.
+    /// The entries from `index` on that were read from disk for other replicas.
     pub fn restored_from(&self, index: u64) -> Option<&[Entry]> {
-        self.restored.iter().find_map(|span| rest_of(span, index))
+        self.restored.iter().find_map(|span| span_entries_from(span, index))
     }
 }
 
-/// `None` if the span does not have the entry.
-pub(crate) fn rest_of(span: &[Entry], index: u64) -> Option<&[Entry]> {
+/// The entries of a span from `index` on, or `None` if the span does not have that entry.
+pub(crate) fn span_entries_from(span: &[Entry], index: u64) -> Option<&[Entry]> {
     span.get(index.checked_sub(span.first()?.index)? as usize..).filter(|rest| !rest.is_empty())
 }
 
-fn size(entry: &Entry) -> u64 {
+fn entry_bytes(entry: &Entry) -> u64 {
     (size_of::<Entry>() + entry.data.len()) as u64
 }
 
@@ -185,14 +194,14 @@ impl Storage for Log {
         }
         let (max, mut bytes) = (max_size.into().unwrap_or(u64::MAX), 0);
         let fits = |entry: &&Entry| {
-            bytes += size(entry);
+            bytes += entry_bytes(entry);
             entry.index < high && (entry.index == low || bytes <= max)
         };
         if self.is_unloaded(low) {
             let restored = self.restored_from(low).ok_or(StorageError::LogTemporarilyUnavailable)?;
             return Ok(restored.iter().take_while(fits).cloned().collect());
         }
-        Ok(self.since(low - 1).take_while(fits).cloned().collect())
+        Ok(self.entries_after(low - 1).take_while(fits).cloned().collect())
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

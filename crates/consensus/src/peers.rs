@@ -1,4 +1,4 @@
-//! The other nodes: their standing in the cluster, and what they have last said of themselves.
+//! The other nodes: their membership state in the cluster, and their last status.
 
 use std::collections::BTreeMap;
 
@@ -6,48 +6,48 @@ use crate::NodeKey;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
 
-/// Age up to which a status counts, in milliseconds.
+/// Maximum age in milliseconds at which the status of a peer counts as recent.
 const FRESH_MS: u64 = 1_000;
 
-/// The relation of another node to the cluster.
+/// The membership state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum MemberState {
     Running,
     /// A member that has stopped or cannot be reached.
     Down,
     /// A member whose process has ended while this node was connected to it.
     Ended,
-    /// Removed after a long absence. It may still run behind a network split, and return.
+    /// The node was removed after a long absence. It may still run on the other side of a network split, and return.
     Absent,
-    /// It has left, was forced out, or has lost its disk. It never returns.
+    /// The node has left, was forced out, or has lost its disk. It never returns.
     Gone,
 }
 
-impl Standing {
+impl MemberState {
     pub fn is_member(self) -> bool {
-        matches!(self, Standing::Running | Standing::Down | Standing::Ended)
+        matches!(self, MemberState::Running | MemberState::Down | MemberState::Ended)
     }
 }
 
-/// Sorted by node. Each turn goes through all of them several times.
+/// The other nodes, sorted by key. They are in a vector, because each turn iterates over all of them several times.
 #[derive(Default)]
 pub(crate) struct Peers(Vec<Peer>);
 
 struct Peer {
     node: NodeKey,
-    standing: Standing,
+    standing: MemberState,
     status: Option<Status>,
-    /// The time of the status; without one, the time since which the node is known.
+    /// The time at which the last status arrived. Without a status, the time since which the node is known.
     heard_at: u64,
-    /// The last [`Status::settled`] that was about the history of this node.
+    /// The peer's last [`Status::settled`] that referred to the same Raft history as the local node has.
     settled: Option<u64>,
 }
 
 impl Peers {
-    pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: u64) {
+    pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, MemberState)>, now: u64) {
         let peer = |(node, standing)| {
             let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
-            Peer { node, standing, status, heard_at, settled: self.settled(node) }
+            Peer { node, standing, status, heard_at, settled: self.settled_time(node) }
         };
         self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
     }
@@ -56,8 +56,8 @@ impl Peers {
         self.0.iter().find(|peer| peer.node == node)
     }
 
-    /// Returns true if the node had not been heard for a while.
-    pub fn hear(&mut self, node: NodeKey, status: Status, now: u64) -> bool {
+    /// Stores the status of a node. Returns true if there was no recent status from that node before.
+    pub fn record_status(&mut self, node: NodeKey, status: Status, now: u64) -> bool {
         let is_new = self.status(node, now).is_none();
         if let Some(peer) = self.0.iter_mut().find(|peer| peer.node == node) {
             (peer.status, peer.heard_at) = (Some(status), now);
@@ -65,17 +65,18 @@ impl Peers {
         is_new
     }
 
-    pub fn settle(&mut self, node: NodeKey, unix: u64) {
+    pub fn set_settled_time(&mut self, node: NodeKey, unix: u64) {
         self.0.iter_mut().filter(|peer| peer.node == node).for_each(|peer| peer.settled = Some(unix));
     }
 
-    pub fn settled(&self, node: NodeKey) -> Option<u64> {
+    pub fn settled_time(&self, node: NodeKey) -> Option<u64> {
         self.get(node)?.settled
     }
 
-    /// A node that is not known here may have joined behind a network split.
-    pub fn standing(&self, node: NodeKey) -> Standing {
-        self.get(node).map_or(Standing::Absent, |peer| peer.standing)
+    /// The membership state of a node. An unknown node counts as absent: it may have joined on the other side of a network
+    /// split.
+    pub fn member_state(&self, node: NodeKey) -> MemberState {
+        self.get(node).map_or(MemberState::Absent, |peer| peer.standing)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -91,16 +92,16 @@ impl Peers {
     }
 
     pub fn running(&self) -> impl Iterator<Item = NodeKey> {
-        self.0.iter().filter(|peer| peer.standing == Standing::Running).map(|peer| peer.node)
+        self.0.iter().filter(|peer| peer.standing == MemberState::Running).map(|peer| peer.node)
     }
 
     pub fn absent(&self) -> impl Iterator<Item = NodeKey> {
-        self.0.iter().filter(|peer| peer.standing == Standing::Absent).map(|peer| peer.node)
+        self.0.iter().filter(|peer| peer.standing == MemberState::Absent).map(|peer| peer.node)
     }
 
     /// The status of a running node, if it is recent.
     pub fn status(&self, node: NodeKey, now: u64) -> Option<&Status> {
-        self.get(node)?.recent(now)
+        self.get(node)?.recent_status(now)
     }
 
     /// The last status of a node that this process has got, however old.
@@ -108,13 +109,13 @@ impl Peers {
         self.get(node)?.status.as_ref()
     }
 
-    pub fn statuses(&self, now: u64) -> impl Iterator<Item = &Status> {
-        self.0.iter().filter_map(move |peer| peer.recent(now))
+    pub fn recent_statuses(&self, now: u64) -> impl Iterator<Item = &Status> {
+        self.0.iter().filter_map(move |peer| peer.recent_status(now))
     }
 
     /// The last status of each running node, however old.
-    pub fn of_running(&self) -> impl Iterator<Item = &Status> {
-        let running = self.0.iter().filter(|peer| peer.standing == Standing::Running);
+    pub fn statuses_of_running(&self) -> impl Iterator<Item = &Status> {
+        let running = self.0.iter().filter(|peer| peer.standing == MemberState::Running);
         running.filter_map(|peer| peer.status.as_ref())
     }
 
@@ -124,21 +125,23 @@ impl Peers {
         self.0.iter().filter(|peer| peer.is_member()).map(applied).min().unwrap_or(u64::MAX)
     }
 
-    /// The same of the running nodes that take entries of the group.
+    /// The last entry of a group that all running nodes which follow that group are known to have applied.
     pub fn applied_by_running(&self, group: GroupId) -> u64 {
-        let following = self.of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
+        let following =
+            self.statuses_of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
         following.map(|status| status.applied.1).min().unwrap_or(u64::MAX)
     }
 
     /// Milliseconds since the last status of a node.
-    pub fn silence(&self, node: NodeKey, now: u64) -> u64 {
+    pub fn silence_ms(&self, node: NodeKey, now: u64) -> u64 {
         self.get(node).map_or(u64::MAX, |peer| now.saturating_sub(peer.heard_at))
     }
 
     /// True if a replica of another node never returns.
     pub fn is_gone(&self, replica: ReplicaId, now: u64) -> bool {
         let node = replica.node();
-        self.standing(node) == Standing::Gone || self.status(node, now).is_some_and(|s| s.replica != replica)
+        self.member_state(node) == MemberState::Gone
+            || self.status(node, now).is_some_and(|s| s.replica != replica)
     }
 }
 
@@ -147,7 +150,9 @@ impl Peer {
         self.standing.is_member()
     }
 
-    fn recent(&self, now: u64) -> Option<&Status> {
-        self.status.as_ref().filter(|_| self.standing == Standing::Running && now < self.heard_at + FRESH_MS)
+    fn recent_status(&self, now: u64) -> Option<&Status> {
+        self.status
+            .as_ref()
+            .filter(|_| self.standing == MemberState::Running && now < self.heard_at + FRESH_MS)
     }
 }

@@ -1,4 +1,4 @@
-//! The leader's choice of the next change of the replicas. It makes one at a time.
+//! The leader's choice of the next membership change. The leader makes one change at a time.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,65 +6,65 @@ use crate::id::{Rack, ReplicaId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// Adds a replica, or takes its vote.
+    /// Adds a replica as a learner, or demotes a voter to a learner.
     Learner(ReplicaId),
     Voter(ReplicaId),
     Remove(ReplicaId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum PlanStep {
     Change(Change),
     HandOver(ReplicaId),
 }
 
-/// The state of a replica, the best first.
+/// The health of a replica, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Fit,
-    /// It is catching up.
+    /// The replica is catching up.
     Behind,
     Stopping,
-    /// It has not been heard for a short time.
+    /// The replica has not been heard for a short time.
     Silent,
-    /// It has stopped, its disk is stuck, or it has not been heard for a long time.
+    /// The replica has stopped, its disk is stuck, or it has not been heard for a long time.
     Failing,
     Gone,
 }
 
-/// The replicas as the leader sees them. It is not in the lists.
-pub(crate) struct Survey {
+/// The replicas as the leader sees them. The leader itself is not in `voters` or `learners`.
+pub(crate) struct ReplicaSurvey {
     pub leader: Health,
     pub voters: Vec<(Health, ReplicaId)>,
     pub learners: Vec<(Health, ReplicaId)>,
     /// A member that has no replica in the group.
     pub joiner: Option<ReplicaId>,
-    /// Nodes that stop together with a voter have had the time to say so.
+    /// True if other nodes that stop together with a voter have had enough time to announce their stops.
     pub are_stops_known: bool,
     /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
     pub faster: Option<ReplicaId>,
     pub leader_rack: Option<Rack>,
-    /// Of the other replicas, as far as they have one.
+    /// The racks of the other replicas, for each replica that has a rack.
     pub racks: Vec<(ReplicaId, Rack)>,
 }
 
-impl Survey {
+impl ReplicaSurvey {
     /// True if the voters that run and do not stop are a quorum.
     pub fn keeps_quorum(&self) -> bool {
-        2 * self.count(&[Health::Fit, Health::Behind]) > self.voters.len() + 1
+        2 * self.count_voters(&[Health::Fit, Health::Behind]) > self.voters.len() + 1
     }
 
     pub fn stop_costs_quorum(&self) -> bool {
-        self.count(&[Health::Stopping]) > 0 && !self.keeps_quorum()
+        self.count_voters(&[Health::Stopping]) > 0 && !self.keeps_quorum()
     }
 
-    fn count(&self, healths: &[Health]) -> usize {
+    fn count_voters(&self, healths: &[Health]) -> usize {
         let all = self.voters.iter().map(|(health, _)| health).chain([&self.leader]);
         all.filter(|health| healths.contains(health)).count()
     }
 
     /// The number of other reliable voters in the rack of a replica.
-    fn neighbours(&self, id: ReplicaId) -> usize {
+    fn voters_in_same_rack(&self, id: ReplicaId) -> usize {
         let rack_of =
             |id: ReplicaId| self.racks.iter().find(|(other, _)| *other == id).map(|(_, rack)| *rack);
         let Some(own) = rack_of(id) else { return 0 };
@@ -76,39 +76,44 @@ impl Survey {
             .count()
     }
 
-    /// True if the voters would be spread better with this learner in place of one of them.
-    fn spreads_voters(&self, learner: ReplicaId, wanted: usize) -> bool {
-        let is_calm = self.count(&[Health::Fit]) == wanted && self.voters.len() + 1 == wanted;
-        is_calm && self.voters.iter().any(|(_, id)| self.neighbours(*id) > self.neighbours(learner))
+    /// True if the voters would be spread better over the racks with this learner in place of one of them.
+    fn improves_rack_spread(&self, learner: ReplicaId, wanted: usize) -> bool {
+        let is_calm = self.count_voters(&[Health::Fit]) == wanted && self.voters.len() + 1 == wanted;
+        is_calm
+            && self
+                .voters
+                .iter()
+                .any(|(_, id)| self.voters_in_same_rack(*id) > self.voters_in_same_rack(learner))
     }
 
-    /// `wanted`: the number of voters, if there are so many nodes.
-    pub fn next_step(&self, wanted: usize) -> Option<Step> {
+    /// Chooses the next membership change or leadership transfer. `wanted` is the target number of voters.
+    pub fn next_step(&self, wanted: usize) -> Option<PlanStep> {
         let find =
             |list: &[(Health, ReplicaId)], health| list.iter().find(|(h, _)| *h == health).map(|r| r.1);
         if self.leader != Health::Fit
             && let Some(successor) = find(&self.voters, Health::Fit)
         {
-            return Some(Step::HandOver(successor));
+            return Some(PlanStep::HandOver(successor));
         }
         if let Some(faster) = self.faster.filter(|id| self.voters.contains(&(Health::Fit, *id))) {
-            return Some(Step::HandOver(faster));
+            return Some(PlanStep::HandOver(faster));
         }
-        let reliable = self.count(&[Health::Fit, Health::Behind, Health::Silent]);
+        let reliable = self.count_voters(&[Health::Fit, Health::Behind, Health::Silent]);
         let gone = find(&self.voters, Health::Gone).or(find(&self.learners, Health::Gone));
         let fit = self.learners.iter().filter(|(health, _)| *health == Health::Fit).map(|(_, id)| *id);
-        let promoted = fit.min_by_key(|id| self.neighbours(*id));
-        let promoted = promoted.filter(|id| reliable < wanted || self.spreads_voters(*id, wanted));
-        // Absent voters lose their votes before one that stops, as each change needs a quorum. No more lose it than necessary: a voter
-        // that returns helps at once if another one has failed meanwhile.
+        let promoted = fit.min_by_key(|id| self.voters_in_same_rack(*id));
+        let promoted = promoted.filter(|id| reliable < wanted || self.improves_rack_spread(*id, wanted));
+        // Demote absent voters before a stopping voter, as each change needs a quorum. Demote no more than necessary: a
+        // voter that returns helps at once if another voter has failed meanwhile.
         let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
-        let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.neighbours(*id), *id));
+        let demoted =
+            self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
             .or(self.joiner.map(Change::Learner))
             .or(promoted.map(Change::Voter))
             .or(demoted.map(|(_, id)| Change::Learner(*id)));
-        change.map(Step::Change)
+        change.map(PlanStep::Change)
     }
 }
 
@@ -121,7 +126,7 @@ mod tests {
     fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
         let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
-        let survey = Survey {
+        let survey = ReplicaSurvey {
             leader,
             voters,
             learners,
@@ -133,10 +138,10 @@ mod tests {
         };
         match survey.next_step(wanted) {
             None => "nothing".into(),
-            Some(Step::HandOver(id)) => format!("leader {}", id.0),
-            Some(Step::Change(Change::Voter(id))) => format!("voter {}", id.0),
-            Some(Step::Change(Change::Learner(id))) => format!("learner {}", id.0),
-            Some(Step::Change(Change::Remove(id))) => format!("remove {}", id.0),
+            Some(PlanStep::HandOver(id)) => format!("leader {}", id.0),
+            Some(PlanStep::Change(Change::Voter(id))) => format!("voter {}", id.0),
+            Some(PlanStep::Change(Change::Learner(id))) => format!("learner {}", id.0),
+            Some(PlanStep::Change(Change::Remove(id))) => format!("remove {}", id.0),
         }
     }
 

@@ -5,18 +5,19 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// Bytes that are in flight at a time.
+/// Maximum number of bytes of proposals in flight to the leader.
 const WINDOW_BYTES: usize = 4 << 20;
 const RESEND_MS: u64 = 500;
 
-/// The tag by which the user of a group knows a proposal.
-pub trait Purpose {
-    /// False for upkeep that each history does by itself. A history that has nothing else is not worth an import.
+/// Implemented by the tag with which the user of a group identifies a proposal.
+pub trait ProposalTag {
+    /// False for maintenance that each Raft history does by itself. A history with only such proposals is not worth an
+    /// import.
     fn is_for_client(&self) -> bool;
 }
 
-pub(crate) struct Waiting<T> {
-    /// `None` for the group's own proposals, such as the empty one with which a run begins.
+pub(crate) struct PendingProposal<T> {
+    /// The caller's tag. `None` for the group's own proposals, such as the empty proposal with which a run begins.
     pub tag: Option<T>,
     pub seen: u64,
     pub bytes: Bytes,
@@ -24,7 +25,7 @@ pub(crate) struct Waiting<T> {
 }
 
 pub(crate) struct Proposals<T> {
-    pub waiting: VecDeque<Waiting<T>>,
+    pub waiting: VecDeque<PendingProposal<T>>,
     /// Tags of applied proposals that the user has not taken yet.
     pub confirmed: Vec<T>,
     /// The number of the last proposal that was applied.
@@ -34,16 +35,19 @@ pub(crate) struct Proposals<T> {
     sent: usize,
     sent_bytes: usize,
     resend_at: u64,
-    /// [`crate::Machine::salvage`] until this node is part of the next history, and then the number of its last proposal.
+    /// The proposals of [`crate::Machine::salvage`] until this node has joined the next history, and then the number of the
+    /// last one.
     pub salvaged: Vec<Vec<u8>>,
     last_salvaged: u64,
-    /// See [`Proposals::settled`]. The second time takes the place of the first when so many proposals are applied.
+    /// State of [`Proposals::settled_time`]: the current time, the next time, and the count of applied proposals at which
+    /// the next takes over.
     settled: (u64, u64, u64),
 }
 
 impl<T> Proposals<T> {
     pub fn new(salvaged: Vec<Vec<u8>>) -> Proposals<T> {
-        let waiting = [Waiting { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
+        let waiting =
+            [PendingProposal { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
         Proposals {
             waiting,
             confirmed: Vec::new(),
@@ -59,20 +63,25 @@ impl<T> Proposals<T> {
     }
 
     pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>, is_for_client: bool) {
-        self.waiting.push_back(Waiting { tag, seen, bytes: bytes.into(), is_for_client });
+        self.waiting.push_back(PendingProposal { tag, seen, bytes: bytes.into(), is_for_client });
     }
 
-    pub fn has_work_of_clients(&self) -> bool {
+    pub fn has_client_proposals(&self) -> bool {
         self.waiting.iter().any(|waiting| waiting.is_for_client)
     }
 
-    /// The salvaged state goes first, as the proposals that wait were made for it.
+    /// Queues the salvaged proposals at the front, because the waiting proposals were made for the state that they restore.
     pub fn push_salvaged(&mut self) {
         if !self.salvaged.is_empty() {
             (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
         }
         for bytes in self.salvaged.drain(..).rev() {
-            self.waiting.push_front(Waiting { tag: None, seen: 0, bytes: bytes.into(), is_for_client: true });
+            self.waiting.push_front(PendingProposal {
+                tag: None,
+                seen: 0,
+                bytes: bytes.into(),
+                is_for_client: true,
+            });
         }
     }
 
@@ -81,7 +90,7 @@ impl<T> Proposals<T> {
     }
 
     /// The next proposal for the leader of this term, with its number.
-    pub fn next(&mut self, term: u64, now: u64) -> Option<(u64, &Waiting<T>)> {
+    pub fn next_to_send(&mut self, term: u64, now: u64) -> Option<(u64, &PendingProposal<T>)> {
         if self.sent == 0 || self.term != term || now >= self.resend_at {
             (self.term, self.sent, self.sent_bytes, self.resend_at) = (term, 0, 0, now + RESEND_MS);
         }
@@ -95,7 +104,7 @@ impl<T> Proposals<T> {
         self.resend_at = 0;
     }
 
-    /// So many proposals are applied. They are fewer than before if another history has replaced that of this node.
+    /// Sets the number of applied proposals. It is lower than before if another Raft history has replaced that of this node.
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {
             (self.sent, self.last_salvaged) = (0, self.last_salvaged.saturating_sub(self.applied - applied));
@@ -112,7 +121,7 @@ impl<T> Proposals<T> {
     }
 
     /// A time before which no waiting proposal was made.
-    pub fn settled(&mut self, now: u64) -> u64 {
+    pub fn settled_time(&mut self, now: u64) -> u64 {
         let (_, next, count) = self.settled;
         if self.waiting.is_empty() || self.applied >= count {
             let settled = if self.waiting.is_empty() { now } else { next };

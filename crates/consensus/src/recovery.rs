@@ -1,79 +1,81 @@
-//! Reads a journal: the checkpoint, and then the records behind it. Committed entries are applied as they come, so that a long log
-//! takes no memory.
+//! Reads a journal: the checkpoint, and then the records after it. Committed entries are applied as they are read, so that a
+//! long log takes no memory.
 
 use raft::eraftpb::{Entry, EntryType};
 
-use crate::entry::{self, Applier};
+use crate::entry::{self, EntryApplier};
 use crate::id::{GroupId, ReplicaId};
-use crate::journal::{FORMAT, Journal, Location, Opening, RECORD_HEADER_BYTES, Turn, USED};
-use crate::ledger::{Ledger, LogTime};
+use crate::journal::{
+    CheckpointHeader, EntryLocation, FORMAT, Journal, RECORD_HEADER_BYTES, RaftRecord, USED,
+};
+use crate::ledger::{LogTime, ProposalLedger};
 use crate::lineage::{Lineage, Usage};
 use crate::log::Log;
-use crate::notes::Notes;
-use crate::{Effect, FORMAT_2_RULES, Fork, Machine, Moves, Position, Written, codec};
+use crate::notes::JournalNotes;
+use crate::{AddressMap, Effect, EntryInfo, FORMAT_2_RULES, Fork, JournaledBytes, Machine, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
 /// A replica as its journal describes it, without the machine.
-pub(crate) struct Stored {
+pub(crate) struct RecoveredReplica {
     pub group: GroupId,
     pub replica: ReplicaId,
     pub log: Log,
-    pub ledger: Ledger,
+    pub ledger: ProposalLedger,
     pub lineage: Lineage,
     /// The addresses of the checkpoint, and of the next record.
     pub checkpoint: u64,
     pub next: u64,
-    /// The group has had other replicas since the checkpoint.
+    /// True if the group has had other replicas since the checkpoint.
     pub has_others: bool,
-    /// This one has been its only voter since then.
+    /// True if this replica has been the only voter since the checkpoint.
     is_only_voter: bool,
 }
 
 pub struct Recovery<M: Machine> {
     pub(crate) machine: M,
     pub(crate) journal: Journal,
-    pub(crate) stored: Option<Stored>,
-    /// Records are missing behind the checkpoint.
+    pub(crate) stored: Option<RecoveredReplica>,
+    /// True if records are missing after the checkpoint.
     pub(crate) is_damaged: bool,
     /// The last write was incomplete.
     pub(crate) is_torn: bool,
-    /// See [`Recovery::copied`].
+    /// True if the files are a copy, see [`Recovery::mark_copied`].
     pub(crate) is_copy: bool,
-    pub(crate) notes: Notes,
-    /// [`Machine::salvage`] of the histories that this node had before.
+    pub(crate) notes: JournalNotes,
+    /// The proposals that [`Machine::salvage`] has saved from the earlier Raft histories of this node.
     pub(crate) salvaged: Vec<Vec<u8>>,
     pub(crate) out: Vec<Effect>,
 }
 
 impl<M: Machine> Recovery<M> {
-    /// `machine` is empty. `end`: the address behind the last record.
+    /// Begins a recovery. `machine` must be empty, and `end` is the address after the last record.
     pub fn new(machine: M, end: u64) -> Recovery<M> {
         let (stored, is_damaged, is_torn, is_copy, notes, salvaged, out) = Default::default();
-        let journal = Journal::behind(end);
+        let journal = Journal::ending_at(end);
         Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out }
     }
 
-    /// Takes the pieces of an intact checkpoint. Returns the address from which on the records are needed; `None` if a later version
-    /// has written it: the node must not start then.
-    pub fn checkpoint(&mut self, mut pieces: impl Iterator<Item = Vec<u8>>) -> Option<u64> {
+    /// Loads the pieces of an intact checkpoint, and returns the address from which on the records are needed. Returns
+    /// `None` if a later version has written the checkpoint: the node must not start then.
+    pub fn load_checkpoint(&mut self, mut pieces: impl Iterator<Item = Vec<u8>>) -> Option<u64> {
         let first = pieces.next()?;
-        let Opening { address, head, lineage, notes, archive, turn, locations, usage } =
+        let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage } =
             codec::take(&mut first.strip_prefix(&[FORMAT])?)?;
         let mut loader = self.machine.loader();
-        pieces.all(|piece| M::load(&mut loader, &piece, &Moves::default())).then_some(())?;
+        pieces.all(|piece| M::load(&mut loader, &piece, &AddressMap::default())).then_some(())?;
         self.machine.install(loader);
-        // The image lacks the time of its last entry, and no further one may follow.
+        // Restore the time of the last entry: the image does not contain it, and there may be no further entry.
         let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.rules());
-        self.machine.begin(Position { index: head.index, time, unix, rules, ..Position::default() });
+        self.machine.begin(EntryInfo { index: head.index, time, unix, rules, ..EntryInfo::default() });
         self.is_damaged = self.journal.end < address;
         (self.journal.end, self.journal.is_used, self.notes) = (self.journal.end.max(address), true, notes);
         let (has_others, mut log) = (head.replicas.all().count() > 1, Log::new(archive, head.replicas));
-        log.add(&turn, locations).then_some(())?;
+        log.append_record(&turn, locations).then_some(())?;
         let (group, replica, ledger) = (head.group, turn.state.replica, head.ledger);
-        let is_only_voter = log.replicas.voters == [replica] && !log.has_changes();
+        let is_only_voter = log.replicas.voters == [replica] && !log.has_membership_changes();
         let (commit, checkpoint, next) = (log.state.commit, address, address);
-        self.stored = Some(Stored {
+        self.stored = Some(RecoveredReplica {
             group,
             replica,
             log,
@@ -88,33 +90,33 @@ impl<M: Machine> Recovery<M> {
         Some(address)
     }
 
-    /// Takes the next intact record.
-    pub fn record(&mut self, address: u64, bytes: &[u8]) {
+    /// Replays the next intact record of the journal.
+    pub fn replay_record(&mut self, address: u64, bytes: &[u8]) {
         let Some(stored) = &mut self.stored else { return };
-        let written = Written { bytes, address: address + RECORD_HEADER_BYTES };
+        let written = JournaledBytes { bytes, address: address + RECORD_HEADER_BYTES };
         let end = written.address + bytes.len() as u64;
         self.is_damaged |= std::mem::replace(&mut stored.next, end) != address;
         if bytes == [USED] {
             stored.lineage.usage = Usage::Served;
         }
-        let Some((turn, notes)) = Turn::decode(bytes) else { return };
+        let Some((turn, notes)) = RaftRecord::decode(bytes) else { return };
         if let Some(notes) = notes {
             self.notes = notes;
         }
-        if self.is_damaged && !self.bridges_gap(&turn) {
+        if self.is_damaged && !self.try_skip_gap(&turn) {
             return;
         }
         let Some(stored) = &mut self.stored else { return };
         if self.is_damaged {
-            // The record of the first use may be among the lost ones.
+            // Assume that clients have used this history, because the record that says so may be among the lost records.
             stored.lineage.usage = Usage::Served;
         }
-        let locations = turn.entries.iter().map(|e| Location {
+        let locations = turn.entries.iter().map(|e| EntryLocation {
             record: address,
             end,
             data: written.address_of(e.data.0),
         });
-        if !stored.log.add(&turn, locations) {
+        if !stored.log.append_record(&turn, locations) {
             return self.is_damaged = true;
         }
         stored.replica = turn.state.replica;
@@ -125,14 +127,14 @@ impl<M: Machine> Recovery<M> {
         self.apply(commit);
     }
 
-    /// The only voter of a group may have nobody to ask, so it goes on behind damaged entries. They must have been committed: a power
-    /// cut leaves gaps too, and nothing behind those was confirmed.
-    fn bridges_gap(&mut self, turn: &Turn<'_>) -> bool {
+    /// Continues after damaged entries if this is the only voter, which may have no other replica to ask. The entries must
+    /// have been committed: a power cut leaves gaps too, and nothing after such a gap was confirmed.
+    fn try_skip_gap(&mut self, turn: &RaftRecord<'_>) -> bool {
         let Some(stored) = self.stored.as_ref().filter(|stored| stored.is_only_voter) else { return false };
         let (last, Some(first)) = (stored.log.last(), turn.entries.first()) else { return false };
         let is_behind_gap = first.index > last + 1 && turn.state.commit > last;
         if is_behind_gap {
-            // The last entry before the gap may be the one that raises the rules.
+            // The last entry before the gap may raise the rules version, so apply it first.
             self.apply(last);
         }
         if self.machine.rules() < FORMAT_2_RULES {
@@ -140,27 +142,27 @@ impl<M: Machine> Recovery<M> {
         }
         if is_behind_gap {
             self.machine.skip_entries();
-            if let Some(Stored { log, group, lineage, .. }) = &mut self.stored {
-                *group = lineage.leave_gap(*group);
-                *log = Log::after(first.index - 1, first.term, log.replicas.clone());
+            if let Some(RecoveredReplica { log, group, lineage, .. }) = &mut self.stored {
+                *group = lineage.record_gap(*group);
+                *log = Log::empty_after(first.index - 1, first.term, log.replicas.clone());
             }
         }
         true
     }
 
     fn apply(&mut self, up_to: u64) {
-        let Some(Stored { log, ledger, .. }) = &mut self.stored else { return };
+        let Some(RecoveredReplica { log, ledger, .. }) = &mut self.stored else { return };
         let entries: Vec<Entry> =
-            log.since(log.archive.last).take_while(|e| e.index <= up_to).cloned().collect();
+            log.entries_after(log.archive.last).take_while(|e| e.index <= up_to).cloned().collect();
         for entry in entries {
             if entry.entry_type != EntryType::EntryNormal {
                 codec::decode(&entry.context).into_iter().for_each(|change| log.replicas.apply(change));
             } else {
                 if self.is_damaged {
-                    entry::forgive_gaps(&entry, ledger);
+                    entry::skip_proposal_gaps(&entry, ledger);
                 }
                 let (machine, journal, out) = (&mut self.machine, &mut self.journal, &mut self.out);
-                Applier { machine, ledger, log, journal, out, own: None }.apply(&entry);
+                EntryApplier { machine, ledger, log, journal, out, own: None }.apply(&entry);
             }
             log.archive_up_to(entry.index, SPAN_BYTES);
         }
@@ -171,17 +173,18 @@ impl<M: Machine> Recovery<M> {
         self.is_damaged
     }
 
-    /// The last write is incomplete. A power cut does that, but so does damage to a write that was synced.
-    pub fn torn(&mut self) {
+    /// Reports an incomplete last write. A power cut causes that, but so does damage to a write that was synced.
+    pub fn mark_torn(&mut self) {
         self.is_torn = true;
     }
 
-    /// The files are not those that were written. If they are a backup, they lack entries that the replica has confirmed.
-    pub fn copied(&mut self) {
+    /// Reports that the files are a copy of the original ones. A backup lacks entries that the replica has confirmed.
+    pub fn mark_copied(&mut self) {
         self.is_copy = true;
     }
 
-    /// Takes the records that the entries so far have caused. They are among the first effects of the group otherwise.
+    /// Takes the journal writes that the replayed entries have caused. If not taken, they are among the first effects of the
+    /// group.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.out)
     }
@@ -192,12 +195,13 @@ impl<M: Machine> Recovery<M> {
         &self.machine
     }
 
-    /// Takes the [`Machine::salvage`] of a journal that waits for its import. The last process may have ended before it was applied.
+    /// Adds the [`Machine::salvage`] proposals of a journal that waits for its import. The last process may not have applied
+    /// them.
     pub fn salvage(&mut self, mut set_aside: Recovery<M>, fork: Fork) {
         self.salvaged.extend(set_aside.final_state().salvage(fork));
     }
 
-    /// All records have been taken. `end` is that of [`Recovery::new`].
+    /// Ends the recovery after the last record. `end` is the same address as in [`Recovery::new`].
     pub fn finish(&mut self, end: u64) {
         self.is_damaged |= self.stored.as_ref().map_or(0, |stored| stored.next) != end;
     }

@@ -1,6 +1,6 @@
 //! The pages of the dashboard, as part of the program. They are in `pages/`, and browsers run them as they are written.
 //!
-//! A debug build reads them from there for each request, so that a change shows after a reload.
+//! A debug build reads the files from `pages/` for each request, so that a change shows after a reload.
 
 #![forbid(unsafe_code)]
 
@@ -12,11 +12,11 @@ use rust_embed::RustEmbed;
 #[folder = "pages/"]
 struct Pages;
 
-/// A file for browsers.
+/// A static file of the dashboard, ready to be sent to a browser.
 pub struct File {
     pub bytes: Cow<'static, [u8]>,
     pub content_type: &'static str,
-    /// Digest of the content, for caches.
+    /// A digest of the content, for HTTP caching.
     pub tag: String,
 }
 

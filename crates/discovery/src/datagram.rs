@@ -13,10 +13,10 @@ use sha2::Sha256;
 
 const MAGIC: [u8; 5] = *b"FMQD\x01";
 const MAC_BYTES: usize = 32;
-/// Longest datagram.
+/// Maximum size of a datagram, in bytes.
 pub(super) const BYTES_MAX: usize = 1024;
 
-/// Random bytes that connect a PONG with its PING.
+/// Random bytes that match a PONG to its PING.
 pub(super) type Nonce = [u8; 16];
 
 /// Type of a datagram.
@@ -28,8 +28,8 @@ pub(super) enum Kind {
 
 /// Reason why a datagram is ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rejected {
-    /// It is not a datagram of this protocol.
+pub(super) enum RejectReason {
+    /// The datagram does not belong to this protocol.
     Malformed,
     /// The sender has another `cluster.name`.
     Cluster,
@@ -41,7 +41,7 @@ pub(super) enum Rejected {
 pub(super) struct Codec {
     pub node: NodeName,
     pub cluster: String,
-    /// The cookie of this node, then the others that it accepts.
+    /// This node's cookie, followed by the other cookies that it accepts.
     pub cookies: Vec<Vec<u8>>,
 }
 
@@ -63,7 +63,7 @@ impl Codec {
         });
         out.extend_from_slice(nonce);
         for text in [&self.cluster, self.node.as_str()] {
-            // Names are shorter than a datagram; receivers reject a longer one.
+            // Valid names are shorter than a datagram; receivers reject a name that is too long.
             out.extend_from_slice(&u16::try_from(text.len()).unwrap_or(u16::MAX).to_be_bytes());
             out.extend_from_slice(text.as_bytes());
         }
@@ -74,21 +74,21 @@ impl Codec {
     }
 
     /// Parses and authenticates a received datagram.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Datagram, Rejected> {
-        let (kind, nonce, cluster, node, signed, mac) = parse(bytes).ok_or(Rejected::Malformed)?;
+    pub fn decode(&self, bytes: &[u8]) -> Result<Datagram, RejectReason> {
+        let (kind, nonce, cluster, node, signed, mac) = parse(bytes).ok_or(RejectReason::Malformed)?;
         if cluster != self.cluster.as_bytes() {
-            return Err(Rejected::Cluster);
+            return Err(RejectReason::Cluster);
         }
         if !self.cookies.iter().any(|cookie| hmac(cookie, signed).verify_slice(mac).is_ok()) {
-            return Err(Rejected::Cookie);
+            return Err(RejectReason::Cookie);
         }
         Ok(Datagram { kind, nonce, node })
     }
 }
 
-type Parts<'a> = (Kind, Nonce, &'a [u8], NodeName, &'a [u8], &'a [u8]);
+type DatagramFields<'a> = (Kind, Nonce, &'a [u8], NodeName, &'a [u8], &'a [u8]);
 
-fn parse(bytes: &[u8]) -> Option<Parts<'_>> {
+fn parse(bytes: &[u8]) -> Option<DatagramFields<'_>> {
     let (signed, mac) = bytes.split_at_checked(bytes.len().checked_sub(MAC_BYTES)?)?;
     let rest = signed.strip_prefix(&MAGIC)?;
     let (kind, rest) = rest.split_first()?;
@@ -98,13 +98,13 @@ fn parse(bytes: &[u8]) -> Option<Parts<'_>> {
         _ => return None,
     };
     let (nonce, rest) = rest.split_first_chunk::<16>()?;
-    let (cluster, rest) = text(rest)?;
-    let (node, rest) = text(rest)?;
+    let (cluster, rest) = split_length_prefixed(rest)?;
+    let (node, rest) = split_length_prefixed(rest)?;
     let node = NodeName::parse(std::str::from_utf8(node).ok()?).ok()?;
     rest.is_empty().then_some((kind, *nonce, cluster, node, signed, mac))
 }
 
-fn text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<2>()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }
@@ -135,8 +135,8 @@ mod tests {
         let received = b.decode(&ping).expect("accepted");
         assert_eq!((received.kind, received.nonce, received.node.as_str()), (Kind::Ping, [7; 16], "a@h"));
         assert!(ping.len() < BYTES_MAX && !ping.windows(6).any(|part| part == b"secret"));
-        assert_eq!(a.decode(&b.encode(Kind::Pong, &[7; 16])), Err(Rejected::Cookie));
-        assert_eq!(codec("b@h", "other", &["secret"]).decode(&ping), Err(Rejected::Cluster));
+        assert_eq!(a.decode(&b.encode(Kind::Pong, &[7; 16])), Err(RejectReason::Cookie));
+        assert_eq!(codec("b@h", "other", &["secret"]).decode(&ping), Err(RejectReason::Cluster));
     }
 
     #[test]
@@ -152,7 +152,7 @@ mod tests {
             assert!(own.decode(&changed).is_err(), "{index}");
         }
         // A datagram of EMQ X itself.
-        assert_eq!(own.decode(b"\x83h\x04d\0\x04pingd\0\x0eemqx@127.0.0.1"), Err(Rejected::Malformed));
-        assert_eq!(own.decode(&[0xFF; 2000]), Err(Rejected::Malformed));
+        assert_eq!(own.decode(b"\x83h\x04d\0\x04pingd\0\x0eemqx@127.0.0.1"), Err(RejectReason::Malformed));
+        assert_eq!(own.decode(&[0xFF; 2000]), Err(RejectReason::Malformed));
     }
 }

@@ -13,12 +13,12 @@ use hickory_resolver::proto::rr::{Name, RData, RecordType};
 /// Time limit for one answer of one server.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// The name, and how its records become node names.
+/// The DNS strategy: the name to look up, and how its records become node names.
 pub(super) struct Dns {
     name: String,
     app: String,
     records: DnsRecords,
-    /// The server has last said that the name has no records.
+    /// Whether the last DNS answer said that the name has no records.
     pub is_without_records: bool,
 }
 
@@ -27,7 +27,7 @@ impl Dns {
         Dns { name: name.into(), app: app.into(), records, is_without_records: false }
     }
 
-    fn kind(&self) -> RecordType {
+    fn record_type(&self) -> RecordType {
         match self.records {
             DnsRecords::A => RecordType::A,
             DnsRecords::Aaaa => RecordType::AAAA,
@@ -35,12 +35,12 @@ impl Dns {
         }
     }
 
-    pub fn query(&self) -> String {
-        format!("DNS for the {} records of {}", self.kind(), self.name)
+    pub fn describe_query(&self) -> String {
+        format!("DNS for the {} records of {}", self.record_type(), self.name)
     }
 
-    /// Returns the node names, sorted and without duplicates.
-    pub async fn ask(&mut self) -> Result<Vec<String>, String> {
+    /// Looks up the DNS records, and returns the node names, sorted and without duplicates.
+    pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         let mut name = Name::from_utf8(&self.name).map_err(|e| format!("{} is no name: {e}", self.name))?;
         // Do not append the search domains of the host.
         name.set_fqdn(true);
@@ -53,17 +53,17 @@ impl Dns {
         options.timeout = ANSWER_LIMIT;
         options.attempts = 1;
         let resolver = builder.build().map_err(|e| format!("no DNS server can be asked: {e}"))?;
-        let answer = resolver.lookup(name, self.kind()).await;
+        let answer = resolver.lookup(name, self.record_type()).await;
         self.is_without_records = answer.as_ref().is_err_and(|e| e.is_nx_domain() || e.is_no_records_found());
-        let answer = answer.map_err(|error| self.explain(&error))?;
+        let answer = answer.map_err(|error| self.describe_error(&error))?;
         let mut nodes: Vec<String> =
-            answer.answers().iter().filter_map(|record| self.node(&record.data)).collect();
+            answer.answers().iter().filter_map(|record| self.node_name(&record.data)).collect();
         nodes.sort();
         nodes.dedup();
         Ok(nodes)
     }
 
-    fn node(&self, record: &RData) -> Option<String> {
+    fn node_name(&self, record: &RData) -> Option<String> {
         let host = match (self.records, record) {
             (DnsRecords::A, RData::A(address)) => address.to_string(),
             (DnsRecords::Aaaa, RData::AAAA(address)) => address.to_string(),
@@ -75,11 +75,11 @@ impl Dns {
         Some(format!("{}@{host}", self.app))
     }
 
-    fn explain(&self, error: &NetError) -> String {
+    fn describe_error(&self, error: &NetError) -> String {
         let name = &self.name;
         match error {
             error if error.is_nx_domain() => format!("there is no name {name} (NXDOMAIN)"),
-            error if error.is_no_records_found() => format!("{name} has no {} record", self.kind()),
+            error if error.is_no_records_found() => format!("{name} has no {} record", self.record_type()),
             NetError::Dns(DnsError::ResponseCode(code)) => format!("the server cannot tell: {code}"),
             other => format!("no server answers: {other}"),
         }

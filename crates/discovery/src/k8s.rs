@@ -1,8 +1,8 @@
 //! `cluster.discovery = k8s`: the endpoints of a Kubernetes service are the nodes.
 //!
-//! The EndpointSlices of the service are read, or its Endpoints if the server has no slices or the account may not read them.
-//! Addresses that are not ready count too, because a node becomes ready only after it was found. If the API server allows a
-//! watch, rounds use its result, and every change starts a round at once.
+//! The node reads the service's EndpointSlices, or its Endpoints if the server has no slices or the account may not read
+//! them. Addresses that are not ready count too, because a node becomes ready only after it was found. If the API server
+//! allows a watch, discovery rounds use its result, and every change starts a round at once.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::value::without_login;
+use config::value::split_credentials;
 use config::{AddressType, ClientTls};
 use hyper::StatusCode;
 use net::http;
@@ -21,7 +21,7 @@ use super::DiscoveryHandle;
 
 /// Directory with the pod's credentials for the API server. Kubernetes renews the token in it from time to time.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Time limit for a list. It is long, because an API server is slow after a power cut, and retries would make it slower.
+/// Time limit for a list request. It is long, because an API server is slow after a power cut, and retries add load.
 const LIST_LIMIT: Duration = Duration::from_secs(15);
 /// Pause between two watches.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
@@ -29,18 +29,18 @@ const WATCH_PAUSE: Duration = Duration::from_millis(500);
 const WATCH_SECS: u64 = 240;
 /// Time limit for the whole request of a watch.
 const WATCH_LIMIT: Duration = Duration::from_secs(WATCH_SECS + 30);
-/// Longest event of a watch. A slice has at most 1,000 addresses.
+/// Maximum size of one watch event, in bytes. An EndpointSlice has at most 1,000 addresses.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 
-/// The service, and the rules for node names.
+/// The Kubernetes service to query, and the rules that turn its addresses into node names.
 #[derive(Clone)]
-pub(super) struct Naming {
+pub(super) struct ServiceNaming {
     pub app: String,
     pub kind: AddressType,
     pub suffix: String,
     pub namespace: String,
     pub service: String,
-    /// Prefer IPv6 addresses, like the one of this node. A dual-stack service has a slice for each family.
+    /// Whether to prefer IPv6 addresses, as this node uses IPv6. A dual-stack service has a slice for each family.
     pub ipv6: bool,
 }
 
@@ -56,7 +56,7 @@ struct Endpoint {
 
 /// Kind of the Kubernetes objects that list the addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ObjectKind {
     Slices,
     Endpoints,
 }
@@ -66,8 +66,8 @@ type Endpoints = BTreeMap<String, Vec<Endpoint>>;
 
 /// The Kubernetes strategy.
 pub(super) struct K8s {
-    server: Rc<Server>,
-    kind: Kind,
+    server: Rc<ApiServer>,
+    kind: ObjectKind,
     /// Current endpoints, as long as a watch is open.
     watched: Rc<RefCell<Option<Endpoints>>>,
     watch: Option<tokio::task::JoinHandle<()>>,
@@ -77,16 +77,16 @@ pub(super) struct K8s {
     why_empty: Option<String>,
 }
 
-struct Server {
+struct ApiServer {
     url: String,
-    naming: Naming,
+    naming: ServiceNaming,
 }
 
 impl K8s {
-    pub fn new(apiserver: &str, naming: Naming, handle: Arc<DiscoveryHandle>) -> K8s {
+    pub fn new(apiserver: &str, naming: ServiceNaming, handle: Arc<DiscoveryHandle>) -> K8s {
         K8s {
-            server: Rc::new(Server { url: apiserver.trim_end_matches('/').to_owned(), naming }),
-            kind: Kind::Slices,
+            server: Rc::new(ApiServer { url: apiserver.trim_end_matches('/').to_owned(), naming }),
+            kind: ObjectKind::Slices,
             watched: Rc::default(),
             watch: None,
             handle,
@@ -95,10 +95,10 @@ impl K8s {
         }
     }
 
-    pub fn query(&self) -> String {
-        let Naming { namespace, service, .. } = &self.server.naming;
-        let objects = if self.kind == Kind::Slices { "EndpointSlices" } else { "Endpoints" };
-        let (server, _) = without_login(&self.server.url);
+    pub fn describe_query(&self) -> String {
+        let ServiceNaming { namespace, service, .. } = &self.server.naming;
+        let objects = if self.kind == ObjectKind::Slices { "EndpointSlices" } else { "Endpoints" };
+        let (server, _) = split_credentials(&self.server.url);
         format!("Kubernetes at {server} for the {objects} of {namespace}/{service}")
     }
 
@@ -106,7 +106,7 @@ impl K8s {
         self.why_empty.as_ref().unwrap_or(&self.remark).clone()
     }
 
-    pub async fn ask(&mut self) -> Result<Vec<String>, String> {
+    pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         self.why_empty = None;
         if let Some(endpoints) = &*self.watched.borrow()
             && endpoints.values().any(|nodes| !nodes.is_empty())
@@ -114,25 +114,25 @@ impl K8s {
             return Ok(self.server.naming.node_names(endpoints));
         }
         self.remark.clear();
-        let (kind, (endpoints, version)) = match self.server.list(Kind::Slices).await {
-            Ok(slices) if slices.0.values().any(|nodes| !nodes.is_empty()) => (Kind::Slices, slices),
-            // Either there are none yet, as this is the first pod, and the watch reports them. Or the service has only Endpoints, which
-            // the account may not be allowed to read.
-            Ok(slices) => match self.server.list(Kind::Endpoints).await {
+        let (kind, (endpoints, version)) = match self.server.list(ObjectKind::Slices).await {
+            Ok(slices) if slices.0.values().any(|nodes| !nodes.is_empty()) => (ObjectKind::Slices, slices),
+            // No slice has an address. Either this is the first pod, and the watch will report the slices. Or the service
+            // has only Endpoints, which the account may not be allowed to read.
+            Ok(slices) => match self.server.list(ObjectKind::Endpoints).await {
                 Ok(endpoints) if endpoints.0.values().any(|nodes| !nodes.is_empty()) => {
-                    (Kind::Endpoints, endpoints)
+                    (ObjectKind::Endpoints, endpoints)
                 }
                 endpoints => {
                     self.why_empty = Some(self.server.naming.explain_empty(endpoints.err()));
-                    (Kind::Slices, slices)
+                    (ObjectKind::Slices, slices)
                 }
             },
             // Kubernetes before 1.21 has only Endpoints, and the account may be allowed to read only those.
-            Err(Failure::Denied(why)) => {
+            Err(ListError::Denied(why)) => {
                 self.remark = format!("the EndpointSlices are not to be had: {why}");
-                (Kind::Endpoints, self.server.list(Kind::Endpoints).await?)
+                (ObjectKind::Endpoints, self.server.list(ObjectKind::Endpoints).await?)
             }
-            Err(Failure::Other(why)) => return Err(why),
+            Err(ListError::Other(why)) => return Err(why),
         };
         self.kind = kind;
         let nodes = self.server.naming.node_names(&endpoints);
@@ -140,8 +140,8 @@ impl K8s {
         Ok(nodes)
     }
 
-    /// Starts a watch for changes after this list.
-    fn start_watch(&mut self, kind: Kind, endpoints: Endpoints, version: String) {
+    /// Starts a watch for the changes after the list that returned `endpoints` and `version`.
+    fn start_watch(&mut self, kind: ObjectKind, endpoints: Endpoints, version: String) {
         if let Some(watch) = self.watch.take() {
             watch.abort();
         }
@@ -164,48 +164,48 @@ impl Drop for K8s {
 }
 
 /// Reason why a list could not be read.
-enum Failure {
+enum ListError {
     /// Status 403 or 404: the account has no permission, or the server has no such objects.
     Denied(String),
     Other(String),
 }
 
-impl From<Failure> for String {
-    fn from(failure: Failure) -> String {
+impl From<ListError> for String {
+    fn from(failure: ListError) -> String {
         match failure {
-            Failure::Denied(why) | Failure::Other(why) => why,
+            ListError::Denied(why) | ListError::Other(why) => why,
         }
     }
 }
 
-impl Server {
+impl ApiServer {
     /// Returns the endpoints, and the resource version for a watch that continues from here.
-    async fn list(&self, kind: Kind) -> Result<(Endpoints, String), Failure> {
-        let Naming { namespace, service, .. } = &self.naming;
+    async fn list(&self, kind: ObjectKind) -> Result<(Endpoints, String), ListError> {
+        let ServiceNaming { namespace, service, .. } = &self.naming;
         let path = match kind {
-            Kind::Slices => format!(
+            ObjectKind::Slices => format!(
                 "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service}"
             ),
             // Get the object by its name: the account may have no permission to list.
-            Kind::Endpoints => format!("/api/v1/namespaces/{namespace}/endpoints/{service}"),
+            ObjectKind::Endpoints => format!("/api/v1/namespaces/{namespace}/endpoints/{service}"),
         };
-        let answer = self.get(&path, LIST_LIMIT).await.map_err(Failure::Other)?;
+        let answer = self.get(&path, LIST_LIMIT).await.map_err(ListError::Other)?;
         let status = answer.status();
-        let bytes = answer.body(http::BODY_BYTES_MAX).await.map_err(Failure::Other)?;
+        let bytes = answer.body(http::BODY_BYTES_MAX).await.map_err(ListError::Other)?;
         let document: Option<Value> = serde_json::from_slice(&bytes).ok();
         if !status.is_success() {
             let words = document.as_ref().and_then(|d| d["message"].as_str()).unwrap_or_default();
             let why = format!("{} {words}", status.as_u16());
             let is_denied = matches!(status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
-            return Err(if is_denied { Failure::Denied(why) } else { Failure::Other(why) });
+            return Err(if is_denied { ListError::Denied(why) } else { ListError::Other(why) });
         }
         let Some(document) = document else {
-            return Err(Failure::Other("what answers is no API server of Kubernetes".into()));
+            return Err(ListError::Other("what answers is no API server of Kubernetes".into()));
         };
         let version = document["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
         let objects = match kind {
-            Kind::Slices => list(&document["items"]),
-            Kind::Endpoints => std::slice::from_ref(&document),
+            ObjectKind::Slices => json_array(&document["items"]),
+            ObjectKind::Endpoints => std::slice::from_ref(&document),
         };
         let endpoints =
             objects.iter().map(|object| (name_of(object), self.naming.endpoints(kind, object))).collect();
@@ -215,22 +215,22 @@ impl Server {
     /// Keeps `watched` up to date until the watch fails, and returns the reason.
     async fn watch(
         &self,
-        kind: Kind,
+        kind: ObjectKind,
         mut endpoints: Endpoints,
         mut version: String,
         watched: &RefCell<Option<Endpoints>>,
         handle: &DiscoveryHandle,
     ) -> String {
-        let Naming { namespace, service, .. } = &self.naming;
+        let ServiceNaming { namespace, service, .. } = &self.naming;
         loop {
             // A proxy may end every watch at once: do not repeat it without a pause.
             tokio::time::sleep(WATCH_PAUSE).await;
             let rest = format!("&watch=true&resourceVersion={version}&timeoutSeconds={WATCH_SECS}");
             let path = match kind {
-                Kind::Slices => format!(
+                ObjectKind::Slices => format!(
                     "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service}{rest}"
                 ),
-                Kind::Endpoints => {
+                ObjectKind::Endpoints => {
                     format!(
                         "/api/v1/namespaces/{namespace}/endpoints?fieldSelector=metadata.name%3D{service}{rest}"
                     )
@@ -246,7 +246,7 @@ impl Server {
             loop {
                 match answer.chunk().await {
                     Ok(Some(bytes)) => lines.extend_from_slice(&bytes),
-                    // The time of this watch is over.
+                    // The watch has reached its timeout, so start a new one.
                     Ok(None) => break,
                     Err(error) => return error,
                 }
@@ -288,15 +288,15 @@ impl Server {
         if let Ok(token) = std::fs::read_to_string(Path::new(ACCOUNT).join("token")) {
             request = request.header("authorization", &format!("Bearer {}", token.replace(['\n', '\r'], "")));
         }
-        // The long limit of a watch is for its body, not for the connection.
+        // The long time limit of a watch applies only to its body; connecting has the shorter limit.
         let answer = tokio::time::timeout(LIST_LIMIT, request.send()).await;
         answer.map_err(|_| "no answer in time")?
     }
 }
 
-impl Naming {
-    /// Describes a service without EndpointSlices. `failure` is that of the query for its Endpoints.
-    fn explain_empty(&self, failure: Option<Failure>) -> String {
+impl ServiceNaming {
+    /// Explains why a service has no EndpointSlices. `failure` is the error of the query for its Endpoints, if any.
+    fn explain_empty(&self, failure: Option<ListError>) -> String {
         let service = format!("{}/{}", self.namespace, self.service);
         match failure.map(String::from) {
             None => format!("the service {service} has no addresses: its selector matches no pod"),
@@ -307,7 +307,7 @@ impl Naming {
         }
     }
 
-    /// Returns the node names: one for each pod. If a pod has addresses of both families, the one of this node's family counts.
+    /// Returns one node name for each pod. If a pod has IPv4 and IPv6 addresses, this node's address family is used.
     fn node_names(&self, endpoints: &Endpoints) -> Vec<String> {
         let all = || endpoints.values().flatten();
         let is_preferred = |endpoint: &Endpoint| endpoint.ipv6 == self.ipv6;
@@ -325,19 +325,22 @@ impl Naming {
         nodes
     }
 
-    /// Returns the endpoints in one object.
-    fn endpoints(&self, kind: Kind, object: &Value) -> Vec<Endpoint> {
+    /// Returns the endpoints that one EndpointSlice or Endpoints object lists.
+    fn endpoints(&self, kind: ObjectKind, object: &Value) -> Vec<Endpoint> {
         let mut found = Vec::new();
         match kind {
-            Kind::Slices => {
-                for endpoint in list(&object["endpoints"]) {
-                    let addresses = list(&endpoint["addresses"]).iter().filter_map(Value::as_str);
+            ObjectKind::Slices => {
+                for endpoint in json_array(&object["endpoints"]) {
+                    let addresses = json_array(&endpoint["addresses"]).iter().filter_map(Value::as_str);
                     found.extend(addresses.filter_map(|address| self.endpoint(address, endpoint)));
                 }
             }
-            Kind::Endpoints => {
-                for subset in list(&object["subsets"]) {
-                    for one in list(&subset["addresses"]).iter().chain(list(&subset["notReadyAddresses"])) {
+            ObjectKind::Endpoints => {
+                for subset in json_array(&object["subsets"]) {
+                    for one in json_array(&subset["addresses"])
+                        .iter()
+                        .chain(json_array(&subset["notReadyAddresses"]))
+                    {
                         found.extend(self.endpoint(one["ip"].as_str().unwrap_or_default(), one));
                     }
                 }
@@ -348,14 +351,14 @@ impl Naming {
 
     fn endpoint(&self, address: &str, of: &Value) -> Option<Endpoint> {
         let hostname = of["hostname"].as_str();
-        let node = self.node(address, hostname)?;
+        let node = self.node_name(address, hostname)?;
         let target = &of["targetRef"];
         let pod = target["uid"].as_str().or(target["name"].as_str()).or(hostname);
         Some(Endpoint { node, ipv6: address.contains(':'), pod: pod.map(str::to_owned) })
     }
 
-    fn node(&self, address: &str, hostname: Option<&str>) -> Option<String> {
-        let Naming { app, suffix, namespace, service, .. } = self;
+    fn node_name(&self, address: &str, hostname: Option<&str>) -> Option<String> {
+        let ServiceNaming { app, suffix, namespace, service, .. } = self;
         let host = match self.kind {
             AddressType::Ip => address.to_owned(),
             AddressType::Dns => {
@@ -379,7 +382,7 @@ fn name_of(object: &Value) -> String {
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
 }
 
-fn list(value: &Value) -> &[Value] {
+fn json_array(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
@@ -389,8 +392,8 @@ mod tests {
 
     use super::*;
 
-    fn naming(kind: AddressType, suffix: &str) -> Naming {
-        Naming {
+    fn naming(kind: AddressType, suffix: &str) -> ServiceNaming {
+        ServiceNaming {
             app: "emqx".into(),
             kind,
             suffix: suffix.into(),
@@ -400,7 +403,7 @@ mod tests {
         }
     }
 
-    fn names_of(naming: &Naming, kind: Kind, objects: &[&Value]) -> Vec<String> {
+    fn names_of(naming: &ServiceNaming, kind: ObjectKind, objects: &[&Value]) -> Vec<String> {
         let endpoints =
             objects.iter().enumerate().map(|(n, object)| (n.to_string(), naming.endpoints(kind, object)));
         naming.node_names(&endpoints.collect())
@@ -433,10 +436,10 @@ mod tests {
         for (ipv6, objects, hosts) in rows {
             naming.ipv6 = ipv6;
             let expected: Vec<String> = hosts.iter().map(|host| format!("emqx@{host}")).collect();
-            assert_eq!(names_of(&naming, Kind::Slices, objects), expected, "{ipv6}");
+            assert_eq!(names_of(&naming, ObjectKind::Slices, objects), expected, "{ipv6}");
         }
         naming.kind = AddressType::Dns;
-        assert_eq!(names_of(&naming, Kind::Slices, &both)[0], "emqx@10-0-0-1");
+        assert_eq!(names_of(&naming, ObjectKind::Slices, &both)[0], "emqx@10-0-0-1");
     }
 
     #[test]
@@ -449,7 +452,7 @@ mod tests {
             "addresses": [{ "ip": "172.17.0.3", "hostname": "emqx-0" }],
             "notReadyAddresses": [{ "ip": "172.17.0.4" }],
         }] });
-        for (kind, object) in [(Kind::Slices, &slice), (Kind::Endpoints, &endpoints)] {
+        for (kind, object) in [(ObjectKind::Slices, &slice), (ObjectKind::Endpoints, &endpoints)] {
             for (naming, names) in [
                 (naming(AddressType::Ip, "pod.local"), &["emqx@172.17.0.3", "emqx@172.17.0.4"][..]),
                 (naming(AddressType::Dns, ""), &["emqx@172-17-0-3", "emqx@172-17-0-4"]),
@@ -475,8 +478,8 @@ mod tests {
     fn unexpected_documents_contain_no_endpoints() {
         let naming = naming(AddressType::Ip, "");
         for document in [json!(null), json!({ "endpoints": 1, "subsets": [1, { "addresses": [{}] }] })] {
-            assert_eq!(naming.endpoints(Kind::Slices, &document), []);
-            assert_eq!(naming.endpoints(Kind::Endpoints, &document), []);
+            assert_eq!(naming.endpoints(ObjectKind::Slices, &document), []);
+            assert_eq!(naming.endpoints(ObjectKind::Endpoints, &document), []);
         }
     }
 }

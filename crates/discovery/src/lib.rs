@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::discovery::{Candidate, Decision, decide, decide_for_vacancy};
+use cluster::discovery::{Candidate, Decision, decide_join, decide_replacement};
 use cluster::{Cause, NodeName, Outcome};
 use config::{Cluster, Discovery, ProtoDist};
 use parking_lot::Mutex;
@@ -29,13 +29,13 @@ use dns::Dns;
 use etcd::Etcd;
 use k8s::K8s;
 use mcast::Mcast;
-use round::{AloneReason, CandidateOutcome, Reply, Round};
-use seeds::Static;
+use round::{AloneReason, CandidateOutcome, Reply, RoundResult};
+use seeds::StaticSeeds;
 
 pub use answer::{DiscoveryAnswer, DiscoveryCandidate};
 pub use node::{Node, NodeState};
 
-/// Time limit for a candidate to name its cluster.
+/// Time limit for a candidate node to report which cluster it belongs to.
 const IDENTIFY_LIMIT: Duration = Duration::from_secs(1);
 /// Pause between rounds while this node is alone or a candidate is missing, plus a random time up to [`JITTER_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ const FIRST_JOIN_PAUSE: Duration = Duration::from_millis(400);
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
 /// Time limit for a join.
 const JOIN_LIMIT: Duration = Duration::from_secs(30);
-/// Most candidates in a round; further names are ignored.
+/// Maximum number of candidates in a discovery round; further names are ignored.
 const CANDIDATES_MAX: usize = 256;
 
 /// Handle to the discovery of this node: starts rounds and returns the last result.
@@ -63,8 +63,8 @@ impl DiscoveryHandle {
         self.start_round.notify_one();
     }
 
-    /// True if, in the last round, another node that was named is a member, or each has answered or refused the connection.
-    pub fn may_found(&self) -> bool {
+    /// Whether this node may found a cluster: in the last round another candidate was a member, or all answered or refused.
+    pub fn may_found_cluster(&self) -> bool {
         self.may_found.load(Ordering::Relaxed)
     }
 
@@ -79,7 +79,7 @@ impl DiscoveryHandle {
 
 /// Method of finding node names (`cluster.discovery`).
 enum Strategy {
-    Static(Static),
+    Static(StaticSeeds),
     Mcast(Box<Mcast>),
     Dns(Dns),
     Etcd(Box<Etcd>),
@@ -87,7 +87,7 @@ enum Strategy {
 }
 
 impl Strategy {
-    fn of(
+    fn from_settings(
         settings: &Cluster,
         own: &NodeName,
         cookies: &[Vec<u8>],
@@ -95,7 +95,7 @@ impl Strategy {
     ) -> Option<Strategy> {
         Some(match &settings.discovery {
             Discovery::Manual => return None,
-            Discovery::Static(config::StaticDiscovery { seeds }) => Strategy::Static(Static::new(seeds)),
+            Discovery::Static(config::StaticDiscovery { seeds }) => Strategy::Static(StaticSeeds::new(seeds)),
             Discovery::Mcast(config::McastDiscovery { addr, ports, iface, ttl, looped }) => {
                 let config = mcast::Config {
                     group: *addr,
@@ -134,7 +134,7 @@ impl Strategy {
                 namespace,
                 suffix,
             }) => {
-                let naming = k8s::Naming {
+                let naming = k8s::ServiceNaming {
                     app: app_name.clone(),
                     kind: *address_type,
                     suffix: suffix.clone(),
@@ -151,35 +151,35 @@ impl Strategy {
     }
 
     /// Describes the query for operators.
-    fn query(&self) -> String {
+    fn describe_query(&self) -> String {
         match self {
-            Strategy::Static(seeds) => seeds.query(),
-            Strategy::Mcast(mcast) => mcast.query(),
-            Strategy::Dns(dns) => dns.query(),
-            Strategy::Etcd(etcd) => etcd.query(),
-            Strategy::K8s(k8s) => k8s.query(),
+            Strategy::Static(seeds) => seeds.describe_query(),
+            Strategy::Mcast(mcast) => mcast.describe_query(),
+            Strategy::Dns(dns) => dns.describe_query(),
+            Strategy::Etcd(etcd) => etcd.describe_query(),
+            Strategy::K8s(k8s) => k8s.describe_query(),
         }
     }
 
     /// Returns the names that the strategy finds, or an error text for operators. The names are not checked yet.
-    async fn ask(&mut self) -> Result<Vec<String>, String> {
+    async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         match self {
-            Strategy::Static(seeds) => Ok(seeds.ask()),
-            Strategy::Mcast(mcast) => mcast.ask().await,
-            Strategy::Dns(dns) => dns.ask().await,
-            Strategy::Etcd(etcd) => etcd.ask().await,
-            Strategy::K8s(k8s) => k8s.ask().await,
+            Strategy::Static(seeds) => Ok(seeds.discover_nodes()),
+            Strategy::Mcast(mcast) => mcast.discover_nodes().await,
+            Strategy::Dns(dns) => dns.discover_nodes().await,
+            Strategy::Etcd(etcd) => etcd.discover_nodes().await,
+            Strategy::K8s(k8s) => k8s.discover_nodes().await,
         }
     }
 
-    /// Ends the round: the join, if there was one, is done.
+    /// Ends the discovery round. Call it after the join, if there was one.
     async fn finish_round(&mut self) {
         if let Strategy::Etcd(etcd) = self {
             etcd.finish_round().await;
         }
     }
 
-    /// Returns another finding for operators, such as nodes with another cookie. Empty if there is none.
+    /// Returns an extra diagnostic for operators, such as nodes with a different cookie. Empty if there is none.
     fn remark(&mut self) -> String {
         match self {
             Strategy::Static(_) | Strategy::Dns(_) => String::new(),
@@ -189,12 +189,12 @@ impl Strategy {
         }
     }
 
-    /// Makes other nodes unable to find this one, until the next round.
-    async fn withdraw(&mut self) {
+    /// Stops advertising this node to other nodes, until the next round.
+    async fn stop_advertising(&mut self) {
         match self {
             Strategy::Static(_) | Strategy::Dns(_) | Strategy::K8s(_) => {}
-            Strategy::Mcast(mcast) => mcast.withdraw(),
-            Strategy::Etcd(etcd) => etcd.withdraw().await,
+            Strategy::Mcast(mcast) => mcast.leave_group(),
+            Strategy::Etcd(etcd) => etcd.deregister().await,
         }
     }
 }
@@ -207,14 +207,14 @@ struct Discoverer<N> {
     handle: Arc<DiscoveryHandle>,
     /// Signals the end of the first round.
     first_round: Option<oneshot::Sender<()>>,
-    /// Last messages in the log file. The same message is not logged again in every round.
+    /// The last logged round result, kept so that the same message is not logged again in every round.
     logged: String,
     logged_alone: Option<AloneReason>,
     logged_failure: Option<(NodeName, Cause)>,
 }
 
-/// Starts discovery, unless `cluster.discovery` is `manual`. The receiver is notified at the end of the first round: this node
-/// has joined a cluster, or there is no older one.
+/// Starts discovery, unless `cluster.discovery` is `manual`. The receiver is notified at the end of the first round, when
+/// this node has joined a cluster or has found no older cluster.
 pub fn start<N: Node>(
     settings: &Cluster,
     own: &NodeName,
@@ -222,7 +222,7 @@ pub fn start<N: Node>(
     node: N,
     handle: Arc<DiscoveryHandle>,
 ) -> Option<(DiscoveryTask, oneshot::Receiver<()>)> {
-    let strategy = Strategy::of(settings, own, cookies, &handle)?;
+    let strategy = Strategy::from_settings(settings, own, cookies, &handle)?;
     let (first_round, first_round_ended) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
     let discoverer = Discoverer {
@@ -261,7 +261,7 @@ impl<N: Node> Discoverer<N> {
         let handle = self.handle.clone();
         loop {
             let round = async {
-                let pause = self.round().await;
+                let pause = self.run_round().await;
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
                     () = handle.start_round.notified() => {}
@@ -272,14 +272,14 @@ impl<N: Node> Discoverer<N> {
                 _ = &mut stopped => break,
             }
         }
-        self.strategy.withdraw().await;
+        self.strategy.stop_advertising().await;
     }
 
     /// Runs a round and returns the pause until the next one.
-    async fn round(&mut self) -> Duration {
+    async fn run_round(&mut self) -> Duration {
         let Some(here) = self.node.state().await else { return RETRY_PAUSE };
         if here.stays_out {
-            self.strategy.withdraw().await;
+            self.strategy.stop_advertising().await;
             *self.handle.last.lock() = None;
             self.handle.may_found.store(true, Ordering::Relaxed);
             self.end_first_round();
@@ -288,39 +288,45 @@ impl<N: Node> Discoverer<N> {
         // The first answer may take long, for example if a firewall drops the query.
         self.handle.last.lock().get_or_insert_with(|| {
             let remarks = vec!["no answer yet".to_owned()];
-            let asked = self.strategy.query();
+            let asked = self.strategy.describe_query();
             (DiscoveryAnswer { asked, age_ms: 0, candidates: Vec::new(), remarks }, Instant::now())
         });
-        let (names, error) = match self.strategy.ask().await {
+        let (names, error) = match self.strategy.discover_nodes().await {
             Ok(names) => (names, None),
             Err(why) => (Vec::new(), Some(why)),
         };
-        // A name may get its first record only when a node is ready.
+        // An empty DNS answer counts as complete: the DNS name may get its first record only when a node is ready.
         let has_all_names =
             error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
         let replies = self.identify_all(names, &here).await;
-        let found: Vec<Candidate> = replies.iter().filter_map(round::candidate).collect();
+        let found: Vec<Candidate> = replies.iter().filter_map(round::candidate_from_reply).collect();
         self.dial_members(&found, &here);
         let decision = match here.missed_by {
-            Some(cluster) => decide_for_vacancy(cluster, &found),
-            None => decide(here.rank, here.stays_out, &found),
+            Some(cluster) => decide_replacement(cluster, &found),
+            None => decide_join(here.rank, here.stays_out, &found),
         };
-        let mut round =
-            Round::new(&here, replies, &decision, self.strategy.query(), error, self.strategy.remark());
+        let mut round = RoundResult::new(
+            &here,
+            replies,
+            &decision,
+            self.strategy.describe_query(),
+            error,
+            self.strategy.remark(),
+        );
         if let Decision::Join(target) = decision {
-            self.log(&round);
+            self.log_round(&round);
             tracing::info!(node = %target, "its cluster is older: this node joins it");
             let outcome = self.join(&target).await;
             round.set_join_outcome(&target, outcome);
         }
         self.strategy.finish_round().await;
         round.set_remark(self.strategy.remark());
-        self.log(&round);
+        self.log_round(&round);
         self.warn_if_alone(&round);
-        self.handle.may_found.store(has_all_names && round.may_found(), Ordering::Relaxed);
+        self.handle.may_found.store(has_all_names && round.may_found_cluster(), Ordering::Relaxed);
         let (is_incomplete, join_failed) = (round.is_incomplete(), round.join_failed());
-        *self.handle.last.lock() = Some((round.answer(), Instant::now()));
-        // The listeners wait for the first join, up to `cluster.join_wait`. Then they close the channel.
+        *self.handle.last.lock() = Some((round.into_answer(), Instant::now()));
+        // The listeners wait for the first join for up to `cluster.join_wait`, and then close the `first_round` channel.
         if join_failed && self.first_round.as_ref().is_some_and(|listeners| !listeners.is_closed()) {
             return FIRST_JOIN_PAUSE;
         }
@@ -346,7 +352,7 @@ impl<N: Node> Discoverer<N> {
                 let reply = match NodeName::parse(&text) {
                     Err(_) => Reply::NoName,
                     Ok(name) if name == own => Reply::Myself,
-                    // This node is connected to it, and knows its cluster.
+                    // This node is already connected to the candidate, so it knows the candidate's cluster.
                     Ok(_) if is_running => Reply::Member,
                     Ok(name) => identify(&*node, name).await,
                 };
@@ -386,7 +392,7 @@ impl<N: Node> Discoverer<N> {
     }
 
     /// Logs the result of a round. A repetition is logged at debug level only.
-    fn log(&mut self, round: &Round) {
+    fn log_round(&mut self, round: &RoundResult) {
         let text = round.to_string();
         if text == self.logged {
             tracing::debug!("discovery: {text}");
@@ -396,7 +402,7 @@ impl<N: Node> Discoverer<N> {
         }
     }
 
-    fn warn_if_alone(&mut self, round: &Round) {
+    fn warn_if_alone(&mut self, round: &RoundResult) {
         let reason = round.alone_reason();
         if let Some(reason) = reason
             && self.logged_alone != Some(reason)

@@ -14,18 +14,18 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
 
-use super::datagram::{BYTES_MAX, Codec, Datagram, Kind, Nonce, Rejected};
+use super::datagram::{BYTES_MAX, Codec, Datagram, Kind, Nonce, RejectReason};
 
-/// Time for collecting answers.
+/// Time for which one discovery round collects PONG answers.
 const COLLECT: Duration = Duration::from_millis(1_200);
-/// PINGs in that time. Several of them, because datagrams get lost.
+/// Number of PINGs sent during [`COLLECT`]. There are several, because datagrams can get lost.
 const PINGS: u32 = 3;
-/// Most answers in a second.
+/// Maximum number of PONG answers per second.
 const PONGS_PER_SECOND_MAX: u32 = 100;
-/// Most names, and most addresses of foreign nodes, that are remembered.
+/// Maximum number of remembered node names, and also of remembered addresses of nodes from other clusters.
 const REMEMBERED_MAX: usize = 256;
-/// Time after which a silent foreign node is forgotten: it has gone, or its settings were corrected. A node sends PINGs at least
-/// every half minute.
+/// Time after which a silent node of another cluster is forgotten: it has stopped, or its settings were corrected. A running
+/// node sends PINGs at least every half minute.
 const FOREIGN_LIMIT: Duration = Duration::from_secs(100);
 
 /// The multicast settings.
@@ -42,17 +42,17 @@ pub(super) struct Config {
 pub(super) struct Mcast {
     config: Config,
     codec: Arc<Codec>,
-    group: Option<Group>,
+    group: Option<JoinedGroup>,
 }
 
 /// A socket that has joined the group, and the task that receives from it.
-struct Group {
+struct JoinedGroup {
     socket: Arc<UdpSocket>,
-    received: Arc<Mutex<Received>>,
+    received: Arc<Mutex<HeardNodes>>,
     receiving: tokio::task::JoinHandle<()>,
 }
 
-impl Drop for Group {
+impl Drop for JoinedGroup {
     fn drop(&mut self) {
         self.receiving.abort();
     }
@@ -63,17 +63,17 @@ impl Mcast {
         Self { config, codec: Arc::new(codec), group: None }
     }
 
-    pub fn query(&self) -> String {
+    pub fn describe_query(&self) -> String {
         let ports: Vec<String> = self.config.ports.iter().map(u16::to_string).collect();
         format!("the multicast group {} (UDP {})", self.config.group, ports.join(", "))
     }
 
     /// Sends PINGs and returns the names of all nodes that answer them, or send PINGs themselves.
-    pub async fn ask(&mut self) -> Result<Vec<String>, String> {
-        let joined = |group: &Group| join(&SockRef::from(&*group.socket), &self.config).is_ok();
+    pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
+        let joined = |group: &JoinedGroup| join(&SockRef::from(&*group.socket), &self.config).is_ok();
         let group = match self.group.take().filter(joined) {
             Some(group) => group,
-            None => self.enter()?,
+            None => self.bind_and_join_group()?,
         };
         let group = self.group.insert(group);
         let nonce: Nonce = platform::random::bytes();
@@ -104,28 +104,28 @@ impl Mcast {
         Ok(names.into_iter().map(|name| name.to_string()).collect())
     }
 
-    /// Describes the foreign nodes in the group.
+    /// Describes the nodes of other clusters that were heard in the multicast group.
     pub fn remark(&mut self) -> String {
         self.group.as_ref().map_or_else(String::new, |group| group.received.lock().remark(Instant::now()))
     }
 
     /// Leaves the group, so that this node answers no PINGs.
-    pub fn withdraw(&mut self) {
+    pub fn leave_group(&mut self) {
         self.group = None;
     }
 
-    fn enter(&self) -> Result<Group, String> {
+    fn bind_and_join_group(&self) -> Result<JoinedGroup, String> {
         let mut why = "cluster.mcast.ports names no port".to_owned();
         for port in &self.config.ports {
             match bind(&self.config, *port) {
                 Ok(socket) => {
                     tracing::info!(group = %self.config.group, port, "in the multicast group");
                     let socket = Arc::new(socket);
-                    let received = Arc::new(Mutex::new(Received::default()));
+                    let received = Arc::new(Mutex::new(HeardNodes::default()));
                     let receiving =
                         receive(socket.clone(), self.codec.clone(), received.clone(), self.config.group);
                     let receiving = tokio::task::spawn_local(receiving);
-                    return Ok(Group { socket, received, receiving });
+                    return Ok(JoinedGroup { socket, received, receiving });
                 }
                 Err(e) if e.kind() == io::ErrorKind::AddrInUse => {
                     why = format!("UDP port {port} is in use");
@@ -166,8 +166,8 @@ fn bind(config: &Config, port: u16) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-/// Joins the group, even if the socket has joined it before: an interface that was down has lost its membership, and switches
-/// forget a member that does not repeat it.
+/// Joins the multicast group, even if the socket has joined before: an interface that was down has lost its membership, and
+/// network switches forget a member that does not repeat its join.
 fn join(socket: &Socket, config: &Config) -> io::Result<()> {
     match (config.group, config.iface) {
         (IpAddr::V4(group), IpAddr::V4(iface)) => {
@@ -176,36 +176,40 @@ fn join(socket: &Socket, config: &Config) -> io::Result<()> {
             socket.set_multicast_if_v4(&iface)
         }
         (IpAddr::V6(group), iface) => {
-            let index = interface(iface)?;
+            let index = interface_index(iface)?;
             let _ = socket.leave_multicast_v6(&group, index);
             socket.join_multicast_v6(&group, index)?;
             socket.set_multicast_if_v6(index)
         }
-        (IpAddr::V4(_), IpAddr::V6(_)) => Err(unfit(&format!("{} is none of IPv4", config.iface))),
+        (IpAddr::V4(_), IpAddr::V6(_)) => {
+            Err(invalid_iface_error(&format!("{} is none of IPv4", config.iface)))
+        }
     }
 }
 
-/// Returns the index of the interface that has the address. 0 lets the system choose, if the address is unspecified.
-fn interface(address: IpAddr) -> io::Result<u32> {
+/// Returns the index of the interface with this address. For the unspecified address it returns 0, so the system chooses.
+fn interface_index(address: IpAddr) -> io::Result<u32> {
     if address.is_unspecified() {
         return Ok(0);
     }
-    let IpAddr::V6(address) = address else { return Err(unfit(&format!("{address} is none of IPv6"))) };
+    let IpAddr::V6(address) = address else {
+        return Err(invalid_iface_error(&format!("{address} is none of IPv6")));
+    };
     // Each line has an address, the index of its interface and more, all in hexadecimal digits (proc(5)).
     let wanted = format!("{:032x}", address.to_bits());
     let all = std::fs::read_to_string("/proc/net/if_inet6")?;
     let mut lines = all.lines().map(|line| line.split_ascii_whitespace());
     let index = lines.find_map(|mut words| (words.next() == Some(&wanted)).then(|| words.next()).flatten());
     let index = index.and_then(|index| u32::from_str_radix(index, 16).ok());
-    index.ok_or_else(|| unfit(&format!("no interface has the address {address}")))
+    index.ok_or_else(|| invalid_iface_error(&format!("no interface has the address {address}")))
 }
 
-fn unfit(why: &str) -> io::Error {
+fn invalid_iface_error(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, format!("cluster.mcast.iface does not fit: {why}"))
 }
 
 /// Receives datagrams, answers PINGs and records the nodes, until it is aborted.
-async fn receive(socket: Arc<UdpSocket>, codec: Arc<Codec>, received: Arc<Mutex<Received>>, group: IpAddr) {
+async fn receive(socket: Arc<UdpSocket>, codec: Arc<Codec>, received: Arc<Mutex<HeardNodes>>, group: IpAddr) {
     let mut buffer = [0; BYTES_MAX + 1];
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
@@ -221,9 +225,9 @@ async fn receive(socket: Arc<UdpSocket>, codec: Arc<Codec>, received: Arc<Mutex<
             Err(why) => {
                 if received.lock().add_foreign(from.ip(), why, Instant::now()) {
                     let reason = match why {
-                        Rejected::Malformed => "another protocol",
-                        Rejected::Cluster => "another cluster.name",
-                        Rejected::Cookie => "another cookie",
+                        RejectReason::Malformed => "another protocol",
+                        RejectReason::Cluster => "another cluster.name",
+                        RejectReason::Cookie => "another cookie",
                     };
                     tracing::warn!(from = %from.ip(), reason, "a node with another cookie or cluster name is in the multicast group");
                 }
@@ -243,17 +247,17 @@ async fn receive(socket: Arc<UdpSocket>, codec: Arc<Codec>, received: Arc<Mutex<
 
 /// Nodes that were heard since the last round.
 #[derive(Default)]
-struct Received {
+struct HeardNodes {
     names: BTreeSet<NodeName>,
-    /// Nodes of other clusters: address, the difference to this node, and the time of the last datagram.
-    foreign: BTreeMap<(IpAddr, Rejected), Instant>,
+    /// The time of the last datagram from each node of another cluster, by address and rejection reason.
+    foreign: BTreeMap<(IpAddr, RejectReason), Instant>,
     /// Nonce of the current PINGs.
     nonce: Option<Nonce>,
-    /// Start of the current second, and the answers in it.
+    /// Rate limit state: the start of the current second, and the number of PONGs sent in it.
     answers: Option<(Instant, u32)>,
 }
 
-impl Received {
+impl HeardNodes {
     /// Records the sender of a datagram. Returns true if the datagram needs an answer.
     fn add(&mut self, datagram: &Datagram, own: &NodeName, now: Instant) -> bool {
         if datagram.node == *own {
@@ -276,8 +280,8 @@ impl Received {
     }
 
     /// Records a node of another cluster. Returns true if it is new and has to be logged.
-    fn add_foreign(&mut self, from: IpAddr, why: Rejected, now: Instant) -> bool {
-        why != Rejected::Malformed
+    fn add_foreign(&mut self, from: IpAddr, why: RejectReason, now: Instant) -> bool {
+        why != RejectReason::Malformed
             && (self.foreign.contains_key(&(from, why)) || self.foreign.len() < REMEMBERED_MAX)
             && self.foreign.insert((from, why), now).is_none()
     }
@@ -285,13 +289,13 @@ impl Received {
     /// Describes the nodes of other clusters.
     fn remark(&mut self, now: Instant) -> String {
         self.foreign.retain(|_, last| now.duration_since(*last) < FOREIGN_LIMIT);
-        let with = |wanted: Rejected| {
+        let with = |wanted: RejectReason| {
             let addresses = self.foreign.keys().filter(|(_, why)| *why == wanted);
             addresses.map(|(ip, _)| ip.to_string()).collect::<Vec<_>>().join(", ")
         };
         let lines = [
-            (with(Rejected::Cookie), "nodes with another cookie (node.cookie) were heard from"),
-            (with(Rejected::Cluster), "nodes with another cluster.name were heard from"),
+            (with(RejectReason::Cookie), "nodes with another cookie (node.cookie) were heard from"),
+            (with(RejectReason::Cluster), "nodes with another cluster.name were heard from"),
         ];
         let lines = lines.iter().filter(|(addresses, _)| !addresses.is_empty());
         lines.map(|(addresses, words)| format!("{words} {addresses}")).collect::<Vec<_>>().join(", ")
@@ -313,7 +317,7 @@ mod tests {
     #[test]
     fn pings_are_answered_and_only_pongs_for_the_current_ping_count() {
         let (own, now) = (name("a@h"), Instant::now());
-        let mut received = Received { nonce: Some([1; 16]), ..Received::default() };
+        let mut received = HeardNodes { nonce: Some([1; 16]), ..HeardNodes::default() };
         assert!(!received.add(&datagram(Kind::Ping, 1, "a@h"), &own, now), "its own PING");
         assert!(!received.add(&datagram(Kind::Pong, 1, "b@h"), &own, now));
         assert!(!received.add(&datagram(Kind::Pong, 2, "old@h"), &own, now));
@@ -324,7 +328,7 @@ mod tests {
     #[test]
     fn too_many_pings_in_a_second_are_not_answered() {
         let (own, now) = (name("a@h"), Instant::now());
-        let mut received = Received::default();
+        let mut received = HeardNodes::default();
         let answered = (0..300).filter(|_| received.add(&datagram(Kind::Ping, 9, "c@h"), &own, now)).count();
         assert_eq!(answered as u32, PONGS_PER_SECOND_MAX);
         assert!(received.add(&datagram(Kind::Ping, 9, "c@h"), &own, now + Duration::from_secs(1)));
@@ -332,13 +336,13 @@ mod tests {
 
     #[test]
     fn a_foreign_node_is_logged_once_and_forgotten_after_a_while() {
-        let (mut received, now) = (Received::default(), Instant::now());
+        let (mut received, now) = (HeardNodes::default(), Instant::now());
         let from = IpAddr::from([10, 0, 0, 1]);
-        assert!(!received.add_foreign(from, Rejected::Malformed, now));
-        assert!(received.add_foreign(from, Rejected::Cookie, now));
-        assert!(!received.add_foreign(from, Rejected::Cookie, now));
-        assert!(received.add_foreign(from, Rejected::Cluster, now));
-        assert!(!received.add_foreign(from, Rejected::Cookie, now), "another one on the same host");
+        assert!(!received.add_foreign(from, RejectReason::Malformed, now));
+        assert!(received.add_foreign(from, RejectReason::Cookie, now));
+        assert!(!received.add_foreign(from, RejectReason::Cookie, now));
+        assert!(received.add_foreign(from, RejectReason::Cluster, now));
+        assert!(!received.add_foreign(from, RejectReason::Cookie, now), "another one on the same host");
         assert!(received.remark(now).ends_with("nodes with another cluster.name were heard from 10.0.0.1"));
         assert_eq!(received.remark(now + FOREIGN_LIMIT), "");
     }

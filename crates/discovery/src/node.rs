@@ -1,4 +1,4 @@
-//! Interface to the node that discovery works for.
+//! The interface through which discovery queries and controls the local node.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use cluster::{Cause, ClusterId, NodeName, Outcome, Rank};
 /// The state of the node when a round begins.
 pub struct NodeState {
     pub rank: Rank,
-    /// The cluster that misses a member with the name of this node. The node joins no other.
+    /// The cluster that lacks a member with this node's name, if any. The node then joins only that cluster.
     pub missed_by: Option<ClusterId>,
     /// True if discovery is off: by a command, or because the node has left its cluster.
     pub stays_out: bool,

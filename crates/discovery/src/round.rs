@@ -14,7 +14,7 @@ pub(super) enum Reply {
     Myself,
     /// The candidate is a running member of this cluster, so it was not asked.
     Member,
-    /// The candidate belongs to this cluster.
+    /// The candidate has reported its cluster, which has this rank.
     Cluster(Rank),
     /// The candidate did not answer, for this reason.
     Silent(Cause),
@@ -27,13 +27,13 @@ pub(super) enum Reply {
 pub(super) enum CandidateOutcome {
     Myself,
     Member,
-    /// Its cluster is younger, so the candidate has to join this one.
+    /// The candidate's cluster is younger, so the candidate has to join this node's cluster.
     Younger,
-    /// It is alone, and has left its cluster or waits for a join.
+    /// The candidate is alone, and has left its cluster or waits for a join.
     StaysOut,
-    /// This node joins only the cluster that misses a member of its name.
+    /// The candidate is in another cluster than the one that lacks a member with this node's name.
     OtherCluster,
-    /// Its cluster is the oldest. This node is joining it through this candidate.
+    /// The candidate's cluster is the oldest, and this node is joining it through the candidate.
     Joining,
     /// This node joins the oldest cluster through another candidate.
     NotChosen,
@@ -44,7 +44,7 @@ pub(super) enum CandidateOutcome {
 }
 
 impl CandidateOutcome {
-    fn of(reply: Reply, name: &str, here: &NodeState, decision: &Decision) -> CandidateOutcome {
+    fn from_reply(reply: Reply, name: &str, here: &NodeState, decision: &Decision) -> CandidateOutcome {
         match reply {
             Reply::Myself => CandidateOutcome::Myself,
             Reply::Member => CandidateOutcome::Member,
@@ -103,25 +103,25 @@ pub(super) enum AloneReason {
     NoAnswer,
 }
 
-/// A round.
-pub(super) struct Round {
+/// The result of one discovery round.
+pub(super) struct RoundResult {
     /// Description of the query.
     query: String,
     /// Error of the query.
     error: Option<String>,
-    /// Another finding of the strategy; empty for none.
+    /// An extra diagnostic from the strategy; empty if there is none.
     remark: String,
     is_alone: bool,
     outcomes: Vec<(String, CandidateOutcome)>,
 }
 
-/// Returns the candidate if it has named its cluster.
-pub(super) fn candidate((name, reply): &(String, Reply)) -> Option<Candidate> {
+/// Converts a reply to a join candidate, if the node has reported its cluster.
+pub(super) fn candidate_from_reply((name, reply): &(String, Reply)) -> Option<Candidate> {
     let Reply::Cluster(rank) = *reply else { return None };
     NodeName::parse(name).ok().map(|name| Candidate { name, rank })
 }
 
-impl Round {
+impl RoundResult {
     pub fn new(
         here: &NodeState,
         replies: Vec<(String, Reply)>,
@@ -129,16 +129,16 @@ impl Round {
         query: String,
         error: Option<String>,
         remark: String,
-    ) -> Round {
+    ) -> RoundResult {
         let outcomes = replies
             .into_iter()
             .map(|(name, reply)| {
-                let outcome = CandidateOutcome::of(reply, &name, here, decision);
+                let outcome = CandidateOutcome::from_reply(reply, &name, here, decision);
                 (name, outcome)
             })
             .collect();
         let is_alone = here.running.len() + here.stopped.len() < 2;
-        Round { query, error, remark, is_alone, outcomes }
+        RoundResult { query, error, remark, is_alone, outcomes }
     }
 
     /// Replaces the remark with a newer one.
@@ -161,9 +161,10 @@ impl Round {
         self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
     }
 
-    /// True if the node may take its cluster for the only one. A silent candidate may belong to an older cluster, but lists of seeds
-    /// often name hosts that do not exist yet. So it counts only while no other candidate is a member.
-    pub fn may_found(&self) -> bool {
+    /// Returns whether the node may assume that its cluster is the only one. A silent candidate may belong to an older
+    /// cluster, but seed lists often name hosts that do not exist yet. So a silent candidate counts only while no other is a
+    /// member.
+    pub fn may_found_cluster(&self) -> bool {
         let has_company = self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Member);
         self.outcomes.iter().all(|(_, outcome)| match outcome {
             CandidateOutcome::JoinFailed(_) => false,
@@ -186,7 +187,7 @@ impl Round {
         self.is_alone || self.error.is_some() || !self.outcomes.iter().all(|(_, outcome)| is_settled(outcome))
     }
 
-    /// Returns the reason why this node is alone. `None`: it is not alone, or another node answers.
+    /// Returns why this node is alone. Returns `None` if it is not alone, or if another node answers.
     pub fn alone_reason(&self) -> Option<AloneReason> {
         let is_alive = |outcome: &CandidateOutcome| {
             !matches!(
@@ -217,7 +218,7 @@ impl Round {
     }
 
     /// Returns the result for the REST API and `emqx_ctl`.
-    pub fn answer(self) -> DiscoveryAnswer {
+    pub fn into_answer(self) -> DiscoveryAnswer {
         let is_empty = self.outcomes.is_empty() && self.error.is_none() && self.remark.is_empty();
         let candidates = self
             .outcomes
@@ -231,7 +232,7 @@ impl Round {
     }
 }
 
-impl fmt::Display for Round {
+impl fmt::Display for RoundResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "asked {}", self.query)?;
         let mut separator = ": ";
@@ -260,27 +261,27 @@ mod tests {
 
     fn cluster(born_at: u64) -> Rank {
         Rank {
-            standing: cluster::Standing::default(),
+            standing: cluster::RankFactors::default(),
             cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) },
         }
     }
 
-    fn round(replies: &[(&str, Reply)], with: &[&str]) -> (Round, Decision) {
+    fn round(replies: &[(&str, Reply)], with: &[&str]) -> (RoundResult, Decision) {
         let running = std::iter::once(&"a@h").chain(with).map(|n| name(n)).collect();
         let here =
             NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
         let replies: Vec<_> = replies.iter().map(|(name, reply)| ((*name).to_owned(), *reply)).collect();
-        let found: Vec<_> = replies.iter().filter_map(candidate).collect();
-        let decision = cluster::discovery::decide(here.rank, false, &found);
-        (Round::new(&here, replies, &decision, "the list".into(), None, String::new()), decision)
+        let found: Vec<_> = replies.iter().filter_map(candidate_from_reply).collect();
+        let decision = cluster::discovery::decide_join(here.rank, false, &found);
+        (RoundResult::new(&here, replies, &decision, "the list".into(), None, String::new()), decision)
     }
 
     #[test]
     fn a_silent_seed_holds_back_a_node_until_another_seed_is_with_it() {
         let silent = ("c@h", Reply::Silent(Cause::TimedOut));
-        assert!(!round(&[silent], &[]).0.may_found());
-        assert!(round(&[("c@h", Reply::Silent(Cause::NodeDown))], &[]).0.may_found());
-        assert!(round(&[("b@h", Reply::Member), silent], &["b@h"]).0.may_found());
+        assert!(!round(&[silent], &[]).0.may_found_cluster());
+        assert!(round(&[("c@h", Reply::Silent(Cause::NodeDown))], &[]).0.may_found_cluster());
+        assert!(round(&[("b@h", Reply::Member), silent], &["b@h"]).0.may_found_cluster());
     }
 
     #[test]
@@ -305,7 +306,7 @@ mod tests {
             "asked the list: a@h (this node), b@h (joined), c@h (not joined: another node was asked, whose cluster is \
              as old or older), d@h (not joined: no answer (node_down)), e (not joined: this is no name of a node)"
         );
-        let answer = round.answer();
+        let answer = round.into_answer();
         assert_eq!((answer.candidates.len(), answer.candidates[1].outcome.as_str()), (5, "joined"));
     }
 
@@ -338,7 +339,7 @@ mod tests {
             stopped: Vec::new(),
             missed_by: Default::default(),
         };
-        let failed = Round::new(
+        let failed = RoundResult::new(
             &here,
             Vec::new(),
             &Decision::Stay,

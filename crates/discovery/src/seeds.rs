@@ -1,11 +1,11 @@
 //! `cluster.discovery = static`: the setting `cluster.static.seeds` lists the nodes.
 
-/// The names in the list.
-pub(super) struct Static {
+/// The static strategy: the node names in the seed list.
+pub(super) struct StaticSeeds {
     seeds: Vec<String>,
 }
 
-impl Static {
+impl StaticSeeds {
     /// Takes the names in their order, without duplicates.
     pub fn new(seeds: &[String]) -> Self {
         let mut listed: Vec<String> = Vec::new();
@@ -17,14 +17,14 @@ impl Static {
         Self { seeds: listed }
     }
 
-    pub fn query(&self) -> String {
+    pub fn describe_query(&self) -> String {
         if self.seeds.is_empty() {
             return "cluster.static.seeds, which is empty".into();
         }
         "cluster.static.seeds".into()
     }
 
-    pub fn ask(&self) -> Vec<String> {
+    pub fn discover_nodes(&self) -> Vec<String> {
         self.seeds.clone()
     }
 }

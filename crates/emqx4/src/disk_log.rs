@@ -1,6 +1,6 @@
 //! Reader of disk_log files, which Mnesia uses for its tables (`.DCD`, `.DCL`) and its transactions (`.LOG`).
 //!
-//! A file begins with a mark. Each entry has its size, a mark and, if it is large, the MD5 of the size before its term.
+//! A file begins with a magic number. Each entry has a size, a magic number, an MD5 of the size if it is large, and a term.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -12,9 +12,9 @@ use crate::external_term;
 
 const FILE_MARK: [u8; 4] = [1, 2, 3, 4];
 const ENTRY_MARK: [u8; 4] = *b"bWLA";
-/// Mark of releases before OTP R16, without MD5.
+/// The entry marker of releases before OTP R16, whose entries have no MD5.
 const OLD_ENTRY_MARK: [u8; 4] = [12, 33, 44, 55];
-/// Entries from this size on have the MD5 of their size.
+/// Entries of at least this size also contain the MD5 of their size field.
 const SIZE_WITH_MD5: u64 = 65_528;
 /// Maximum size of an entry: twice that of the largest MQTT message.
 const ENTRY_BYTES_MAX: u64 = 512 << 20;
@@ -37,7 +37,7 @@ pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<u64> 
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it is not a log file of Erlang"));
     }
     let (mut bytes, mut damaged) = (Vec::new(), 0);
-    // The bytes of `head` that are not read yet: after a damaged entry only the last one is new.
+    // Number of bytes of `head` that must still be read. After a damaged entry the search advances by one byte.
     let mut missing = head.len();
     loop {
         if left < missing as u64 {

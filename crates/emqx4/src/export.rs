@@ -2,15 +2,15 @@
 
 use std::fmt;
 
-use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_name};
-use config::foreign_file::{self, Expected};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_valid_name};
+use config::foreign_file::{self, ExpectedFormat};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
 
 use crate::{Data, OldAccount, User, lenient};
 
-/// The key that EMQ X does not know.
+/// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
 pub(crate) const OWN: &str = "flockmq";
 
 /// Lists that are imported.
@@ -26,18 +26,18 @@ const LISTS: [&str; 9] = [
     "resources",
 ];
 
-/// Lists of things without a counterpart, with their kind and the field that names one.
+/// Export lists that FlockMQ cannot import: the list's key, the kind of item, and the field with an item's name.
 const OTHERS: &[(&str, &str, &str)] =
     &[("schemas", "schemas", "name"), ("modules", "modules", "type"), ("configs", "settings", "name")];
 
-/// The reason why a text is no export that can be read.
+/// The reason why a text cannot be read as an export.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ExportError {
-    /// The version of EMQ X that has written it.
+    /// The export was written by this unsupported version of EMQ X.
     Version(String),
-    /// A sentence.
+    /// The text is not a valid export. The string explains why.
     Invalid(String),
-    /// A sentence that names a field with an unreadable value.
+    /// A field has an unreadable value. The string names the field.
     Field(String),
 }
 
@@ -50,21 +50,21 @@ impl fmt::Display for ExportError {
     }
 }
 
-/// The field because of which an entry cannot be read.
-enum Fault {
-    /// The entry has no counterpart here. The import skips it, and says so.
+/// An error in one export entry, with the name of the field that cannot be read.
+enum FieldError {
+    /// FlockMQ cannot represent the entry. The import skips it and reports that.
     Skip(&'static str),
     /// A time, role or status is unreadable. A default would change who has access, so the import fails.
     Fail(&'static str),
 }
 
-type Entry<T> = Result<T, Fault>;
+type EntryResult<T> = Result<T, FieldError>;
 
 impl Data {
     /// Reads the text of an export.
     ///
     /// # Errors
-    /// It is not an export, or of another version.
+    /// The text is not an export, or comes from an unsupported version.
     pub fn from_export(text: &str) -> Result<Data, ExportError> {
         Data::from_json(&Data::json_of_export(text)?)
     }
@@ -75,7 +75,7 @@ impl Data {
     /// The text is not JSON, or is a file of another product.
     pub fn json_of_export(text: &str) -> Result<Value, ExportError> {
         let parse = |text: &str| {
-            let foreign = || foreign_file::explain(text.as_bytes(), Expected::Export);
+            let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Export);
             match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
                 Ok(json) if json["version"].is_null() && json["file"].is_null() => {
                     foreign().map_or(Ok(json), Err)
@@ -85,7 +85,7 @@ impl Data {
             }
         };
         let json = parse(text).map_err(ExportError::Invalid)?;
-        // Some releases of EMQ X answer with an envelope.
+        // Some releases of EMQ X wrap the API response in a `data` object.
         match json["file"].as_str().or(json["data"]["file"].as_str()).filter(|_| json["version"].is_null()) {
             Some(inner) => parse(inner).map_err(ExportError::Invalid),
             None => Ok(json),
@@ -95,14 +95,15 @@ impl Data {
     /// Reads the JSON of an export.
     ///
     /// # Errors
-    /// It is not an export, or of another version.
+    /// The JSON is not an export, or comes from an unsupported version.
     pub fn from_json(export: &Value) -> Result<Data, ExportError> {
         let minor = check_version(export.get("version"))?;
         let own = &export[OWN];
         check_lists(export, &LISTS)?;
         check_lists(own, &["restricted_rights", "retained"])?;
         let rows = |name: &str| export.get(name).and_then(Value::as_array).into_iter().flatten();
-        // Until 4.2 one setting said for all entries whether they are user names or client ids. Operators add it to the file.
+        // Until 4.2, one setting said whether all logins are user names or client ids. Operators must add it to the export
+        // file.
         let kind_of_all = export.get("auth.mnesia.as").and_then(Value::as_str).and_then(Kind::parse);
         let has_no_type = |row: &Value| row.get("type").is_none();
         if kind_of_all.is_none() && ["auth_mnesia", "acl_mnesia"].into_iter().flat_map(rows).any(has_no_type)
@@ -117,27 +118,33 @@ impl Data {
         })?;
         let mut data = Data { settings: settings.unwrap_or_default(), ..Data::default() };
         data.rule_rows.rules.extend(rows("rules").cloned());
-        data.rule_rows.resources.extend(rows("resources").chain(rows("modules").filter(is_source)).cloned());
+        data.rule_rows
+            .resources
+            .extend(rows("resources").chain(rows("modules").filter(is_enabled_mqtt_subscriber)).cloned());
         if minor < 3 {
             data.rule_rows.upgrade_web_hooks();
         }
 
         for row in ["auth_mnesia", "auth_username", "auth_clientid"].into_iter().flat_map(rows) {
-            match user(row, kind_of_all) {
+            match parse_user(row, kind_of_all) {
                 Ok((holder, user)) => drop(data.users.insert(holder, user)),
-                Err(fault) => data.note(fault, &format!("user {}", name_of(row, login_field(row))))?,
+                Err(fault) => {
+                    data.record_entry_error(fault, &format!("user {}", name_of(row, login_field(row))))?
+                }
             }
         }
         for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
             match acl_entry(row, kind_of_all) {
                 Ok((holder, entry)) => data.add_acl_entry(&holder, entry),
-                Err(fault) => data.note(fault, &format!("right {}", name_of(row, "topic")))?,
+                Err(fault) => data.record_entry_error(fault, &format!("right {}", name_of(row, "topic")))?,
             }
         }
         for row in rows("blacklist") {
-            match ban(row) {
+            match parse_ban(row) {
                 Ok((who, ban)) => drop(data.bans.insert(who, ban)),
-                Err(fault) => data.note(fault, &format!("ban {}", row.get("who").unwrap_or(row)))?,
+                Err(fault) => {
+                    data.record_entry_error(fault, &format!("ban {}", row.get("who").unwrap_or(row)))?
+                }
             }
         }
         for (list, kind, key, read) in [
@@ -145,26 +152,32 @@ impl Data {
                 "apps",
                 AccountKind::Application,
                 "id",
-                application as fn(&Value) -> Entry<(String, OldAccount)>,
+                parse_application as fn(&Value) -> EntryResult<(String, OldAccount)>,
             ),
             ("users", AccountKind::User, "username", dashboard_user),
         ] {
             for row in rows(list) {
                 match read(row).and_then(|account| with_role(account, &own["roles"][list])) {
                     Ok((name, old)) => drop(data.accounts.insert((kind, name), old)),
-                    Err(fault) => data.note(fault, &format!("account {}", name_of(row, key)))?,
+                    Err(fault) => {
+                        data.record_entry_error(fault, &format!("account {}", name_of(row, key)))?
+                    }
                 }
             }
         }
         for row in own["retained"].as_array().into_iter().flatten() {
-            match retained(row) {
+            match parse_retained_message(row) {
                 Ok(message) => data.retained.push(message),
-                Err(fault) => data.note(fault, &format!("retained message {}", name_of(row, "topic")))?,
+                Err(fault) => {
+                    data.record_entry_error(fault, &format!("retained message {}", name_of(row, "topic")))?
+                }
             }
         }
         for (list, kind, field) in OTHERS {
-            let names: Vec<String> =
-                rows(list).filter(|row| !is_source(row)).map(|row| name_of(row, field)).collect();
+            let names: Vec<String> = rows(list)
+                .filter(|row| !is_enabled_mqtt_subscriber(row))
+                .map(|row| name_of(row, field))
+                .collect();
             if !names.is_empty() {
                 data.others.entry((*kind).to_owned()).or_default().extend(names);
             }
@@ -172,10 +185,10 @@ impl Data {
         Ok(data)
     }
 
-    fn note(&mut self, fault: Fault, entry: &str) -> Result<(), ExportError> {
+    fn record_entry_error(&mut self, fault: FieldError, entry: &str) -> Result<(), ExportError> {
         match fault {
-            Fault::Skip(field) => self.invalid.push(format!("{entry} (field {field})")),
-            Fault::Fail(field) => {
+            FieldError::Skip(field) => self.invalid.push(format!("{entry} (field {field})")),
+            FieldError::Fail(field) => {
                 return Err(ExportError::Field(format!("the field {field} of the {entry} cannot be read")));
             }
         }
@@ -183,8 +196,9 @@ impl Data {
     }
 }
 
-/// This module of EMQX Enterprise is a resource here. A resource cannot be switched off, so a disabled module stays behind.
-fn is_source(module: &&Value) -> bool {
+/// Whether a module is an enabled `mqtt_subscriber` of EMQX Enterprise. It is imported as a resource, which cannot be
+/// disabled.
+fn is_enabled_mqtt_subscriber(module: &&Value) -> bool {
     module["type"] == "mqtt_subscriber" && module["enabled"] != false
 }
 
@@ -197,7 +211,7 @@ fn check_lists(parent: &Value, names: &[&str]) -> Result<(), ExportError> {
     other.map_or(Ok(()), |name| Err(ExportError::Field(format!("the field {name} is no list"))))
 }
 
-/// Returns the minor version. Some editors of files write the version as a number.
+/// Checks the export's version, and returns the minor version. Some file editors write the version as a number.
 fn check_version(version: Option<&Value>) -> Result<u32, ExportError> {
     let version = match version {
         Some(Value::String(text)) => text.clone(),
@@ -216,11 +230,11 @@ fn field<'a>(row: &'a Value, name: &str) -> Option<&'a str> {
 }
 
 fn name_of(row: &Value, name: &str) -> String {
-    words(&row[name]).unwrap_or_else(|| "without a name".to_owned())
+    lenient_text(&row[name]).unwrap_or_else(|| "without a name".to_owned())
 }
 
-/// Reads a text for people. Erlang writes some as lists of character codes, and spreadsheets make numbers of digits.
-fn words(value: &Value) -> Option<String> {
+/// Reads free text. Erlang writes some strings as lists of character codes, and spreadsheets turn digits into numbers.
+fn lenient_text(value: &Value) -> Option<String> {
     match value {
         Value::Array(codes) => {
             codes.iter().map(|code| u32::try_from(code.as_u64()?).ok().and_then(char::from_u32)).collect()
@@ -230,142 +244,150 @@ fn words(value: &Value) -> Option<String> {
     }
 }
 
-/// Reads a name. A number is none, as it may have lost its leading zeros.
-fn name(row: &Value, key: &'static str) -> Entry<String> {
-    field(row, key).filter(|name| is_name(name)).map(str::to_owned).ok_or(Fault::Skip(key))
+/// Reads a name field. A JSON number is rejected, because it may have lost its leading zeros.
+fn name_field(row: &Value, key: &'static str) -> EntryResult<String> {
+    field(row, key).filter(|name| is_valid_name(name)).map(str::to_owned).ok_or(FieldError::Skip(key))
 }
 
-fn bytes(row: &Value, key: &'static str) -> Entry<Vec<u8>> {
-    field(row, key).and_then(lenient::base64).ok_or(Fault::Skip(key))
+fn base64_field(row: &Value, key: &'static str) -> EntryResult<Vec<u8>> {
+    field(row, key).and_then(lenient::base64).ok_or(FieldError::Skip(key))
 }
 
-fn time(row: &Value, key: &'static str) -> Entry<Option<u64>> {
-    lenient::optional_time(&row[key]).ok_or(Fault::Fail(key))
+fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
+    lenient::optional_time(&row[key]).ok_or(FieldError::Fail(key))
 }
 
-fn holder(row: &Value, key: &'static str, kind_of_all: Option<Kind>) -> Entry<(Kind, String)> {
+fn parse_kind_and_name(
+    row: &Value,
+    key: &'static str,
+    kind_of_all: Option<Kind>,
+) -> EntryResult<(Kind, String)> {
     match field(row, "type").map_or(kind_of_all, Kind::parse) {
-        Some(kind @ (Kind::ClientId | Kind::Username)) => Ok((kind, name(row, key)?)),
-        _ => Err(Fault::Skip("type")),
+        Some(kind @ (Kind::ClientId | Kind::Username)) => Ok((kind, name_field(row, key)?)),
+        _ => Err(FieldError::Skip("type")),
     }
 }
 
-/// The field with the name of a user.
+/// Returns the name of the field that holds the login of a user row.
 fn login_field(row: &Value) -> &'static str {
     ["username", "clientid"].into_iter().find(|key| !row[*key].is_null()).unwrap_or("login")
 }
 
-fn user(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), User)> {
+fn parse_user(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), User)> {
     let key = login_field(row);
-    let holder = holder(row, key, Kind::parse(key).or(kind_of_all))?;
-    let user = User::new(bytes(row, "password")?, time(row, "created_at")?.unwrap_or_default());
-    Ok((holder, user.ok_or(Fault::Skip("password"))?))
+    let holder = parse_kind_and_name(row, key, Kind::parse(key).or(kind_of_all))?;
+    let user = User::new(base64_field(row, "password")?, time_field(row, "created_at")?.unwrap_or_default());
+    Ok((holder, user.ok_or(FieldError::Skip("password"))?))
 }
 
-fn acl_entry(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), AclEntry)> {
+fn acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), AclEntry)> {
     let allow = match (field(row, "access"), row.get("allow")) {
         (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
         (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,
-        (None, Some(_)) => return Err(Fault::Skip("allow")),
-        _ => return Err(Fault::Skip("access")),
+        (None, Some(_)) => return Err(FieldError::Skip("allow")),
+        _ => return Err(FieldError::Skip("access")),
     };
     let action = match field(row, "action") {
         Some("pub") => Action::Pub,
         Some("sub") => Action::Sub,
         Some("pubsub") => Action::PubSub,
-        _ => return Err(Fault::Skip("action")),
+        _ => return Err(FieldError::Skip("action")),
     };
     let key = ["type_value", "login"].into_iter().find(|key| !row[*key].is_null());
     let holder = match (field(row, "type"), key) {
         (Some("all"), None) => (Kind::All, String::new()),
-        (_, key) => holder(row, key.unwrap_or("type_value"), kind_of_all)?,
+        (_, key) => parse_kind_and_name(row, key.unwrap_or("type_value"), kind_of_all)?,
     };
-    let only = Restriction::of_fields(row).map_err(|_| Fault::Skip("qos or retain"))?;
-    let created_at = time(row, "created_at")?.unwrap_or_default();
-    Ok((holder, AclEntry { topic: name(row, "topic")?, action, allow, only, created_at }))
+    let only = Restriction::from_json_fields(row).map_err(|_| FieldError::Skip("qos or retain"))?;
+    let created_at = time_field(row, "created_at")?.unwrap_or_default();
+    Ok((holder, AclEntry { topic: name_field(row, "topic")?, action, allow, only, created_at }))
 }
 
-fn ban(row: &Value) -> Entry<((Kind, String), Ban)> {
-    let who = banned(&row["who"]).ok_or(Fault::Skip("who"))?;
-    let [by, reason] = ["by", "reason"].map(|key| words(&row[key]).unwrap_or_default());
-    let at = time(row, "at")?.ok_or(Fault::Skip("at"))?;
-    Ok((who, Ban { by, reason, at, until: time(row, "until")? }))
+fn parse_ban(row: &Value) -> EntryResult<((Kind, String), Ban)> {
+    let who = parse_ban_target(&row["who"]).ok_or(FieldError::Skip("who"))?;
+    let [by, reason] = ["by", "reason"].map(|key| lenient_text(&row[key]).unwrap_or_default());
+    let at = time_field(row, "at")?.ok_or(FieldError::Skip("at"))?;
+    Ok((who, Ban { by, reason, at, until: time_field(row, "until")? }))
 }
 
-/// `who` is an object with one field, such as `{"clientid": "x"}`.
-fn banned(who: &Value) -> Option<(Kind, String)> {
+/// Parses the target of a ban. `who` is an object with one field, such as `{"clientid": "x"}`.
+fn parse_ban_target(who: &Value) -> Option<(Kind, String)> {
     let (kind, who) = who.as_object().filter(|fields| fields.len() == 1)?.iter().next()?;
     let kind = if kind == "ip_address" { Kind::PeerHost } else { Kind::parse(kind)? };
-    let name = words(who).filter(|_| !who.is_number())?;
+    let name = lenient_text(who).filter(|_| !who.is_number())?;
     let is_valid = match kind {
-        Kind::ClientId | Kind::Username => is_name(&name),
+        Kind::ClientId | Kind::Username => is_valid_name(&name),
         Kind::PeerHost => name.parse::<std::net::IpAddr>().is_ok(),
         Kind::All => false,
     };
     is_valid.then_some((kind, name))
 }
 
-fn application(row: &Value) -> Entry<(String, OldAccount)> {
+fn parse_application(row: &Value) -> EntryResult<(String, OldAccount)> {
     let enabled = match &row["status"] {
         Value::Bool(enabled) => *enabled,
         status if status.is_null() || status == "undefined" || status == "false" => false,
-        // 4.4 admits an application only by the boolean, so the text "true" may mean either.
-        _ => return Err(Fault::Fail("status")),
+        // EMQ X 4.4 enables an application only for the boolean `true`, so the string "true" is ambiguous.
+        _ => return Err(FieldError::Fail("status")),
     };
     let account = Account {
         hash: String::new(),
         role: Role::Administrator,
-        name: words(&row["name"]).unwrap_or_default(),
-        description: words(&row["desc"]).unwrap_or_default(),
+        name: lenient_text(&row["name"]).unwrap_or_default(),
+        description: lenient_text(&row["desc"]).unwrap_or_default(),
         enabled,
-        expires_at: lenient::application_end(&row["expired"]).ok_or(Fault::Fail("expired"))?,
+        expires_at: lenient::application_expiry(&row["expired"]).ok_or(FieldError::Fail("expired"))?,
     };
     let secret = field(row, "secret").filter(|secret| !secret.is_empty());
     Ok((
-        name(row, "id")?,
-        secret.and_then(|secret| OldAccount::new(secret, account)).ok_or(Fault::Skip("secret"))?,
+        name_field(row, "id")?,
+        secret.and_then(|secret| OldAccount::new(secret, account)).ok_or(FieldError::Skip("secret"))?,
     ))
 }
 
-fn dashboard_user(row: &Value) -> Entry<(String, OldAccount)> {
+fn dashboard_user(row: &Value) -> EntryResult<(String, OldAccount)> {
     // EMQX Enterprise has a role and a description in the tags.
     let tags = &row["tags"];
-    let description = words(tags.get("desc").unwrap_or(tags)).unwrap_or_default();
-    let account = OldAccount::of_dashboard(&bytes(row, "password")?, &description);
-    let (name, mut old) = (name(row, "username")?, account.ok_or(Fault::Skip("password"))?);
+    let description = lenient_text(tags.get("desc").unwrap_or(tags)).unwrap_or_default();
+    let account = OldAccount::from_dashboard_user(&base64_field(row, "password")?, &description);
+    let (name, mut old) = (name_field(row, "username")?, account.ok_or(FieldError::Skip("password"))?);
     if let Some(role) = tags.get("role") {
-        old.account.role = role.as_str().and_then(Role::parse).ok_or(Fault::Fail("tags"))?;
+        old.account.role = role.as_str().and_then(Role::parse).ok_or(FieldError::Fail("tags"))?;
     }
     Ok((name, old))
 }
 
-fn with_role((name, mut old): (String, OldAccount), roles: &Value) -> Entry<(String, OldAccount)> {
+fn with_role((name, mut old): (String, OldAccount), roles: &Value) -> EntryResult<(String, OldAccount)> {
     if let Some(role) = roles.get(&name) {
-        old.account.role = role.as_str().and_then(Role::parse).ok_or(Fault::Fail("roles"))?;
+        old.account.role = role.as_str().and_then(Role::parse).ok_or(FieldError::Fail("roles"))?;
     }
     Ok((name, old))
 }
 
-fn retained(row: &Value) -> Entry<Message> {
-    let optional = |key| if row.get(key).is_some() { bytes(row, key) } else { Ok(Vec::new()) };
+fn parse_retained_message(row: &Value) -> EntryResult<Message> {
+    let optional = |key| if row.get(key).is_some() { base64_field(row, key) } else { Ok(Vec::new()) };
     let (payload, properties, publisher) =
-        (bytes(row, "payload")?, optional("properties")?, optional("publisher")?);
+        (base64_field(row, "payload")?, optional("properties")?, optional("publisher")?);
     if payload.is_empty() {
-        return Err(Fault::Skip("payload"));
+        return Err(FieldError::Skip("payload"));
     }
     if publisher.len() > usize::from(u16::MAX) {
-        return Err(Fault::Skip("publisher"));
+        return Err(FieldError::Skip("publisher"));
     }
     let message = MessageRef {
         topic: field(row, "topic")
             .filter(|name| topic::valid_name(name, None))
-            .ok_or(Fault::Skip("topic"))?,
+            .ok_or(FieldError::Skip("topic"))?,
         payload: &payload,
-        properties: Properties::check(&properties, on::PUBLISH).map_err(|_| Fault::Skip("properties"))?,
-        qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(Fault::Skip("qos"))?,
+        properties: Properties::check(&properties, on::PUBLISH)
+            .map_err(|_| FieldError::Skip("properties"))?,
+        qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(FieldError::Skip("qos"))?,
         retain: true,
-        created: Epoch(time(row, "created_at")?.ok_or(Fault::Skip("created_at"))?),
-        expiry: time(row, "expiry")?.map(u32::try_from).transpose().map_err(|_| Fault::Fail("expiry"))?,
+        created: Epoch(time_field(row, "created_at")?.ok_or(FieldError::Skip("created_at"))?),
+        expiry: time_field(row, "expiry")?
+            .map(u32::try_from)
+            .transpose()
+            .map_err(|_| FieldError::Fail("expiry"))?,
         publisher: &publisher,
     };
     Ok(message.to_message())

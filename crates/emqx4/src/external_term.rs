@@ -6,11 +6,11 @@ use config::erlang_term::Term;
 const VERSION: u8 = 131;
 /// Maximum depth of nested terms, so that a damaged file cannot exhaust the stack.
 const DEPTH_MAX: usize = 64;
-/// Maximum number of parts in a term. A part needs one byte in a file, but dozens in memory.
+/// Maximum number of subterms in a term. A subterm can take one byte in a file, but dozens in memory.
 const PARTS_MAX: usize = 4 << 20;
 
-/// Decodes a term that fills `bytes`. Processes, references and numbers of more than 64 bits become atoms such as `#Pid`, as nobody
-/// reads them here. `None`: the bytes are not such a term.
+/// Decodes a term that fills `bytes`. Pids, references and numbers of more than 64 bits become atoms such as `#Pid`, because
+/// the import does not need them. Returns `None` if the bytes are not a valid term.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Term> {
     let (&VERSION, rest) = bytes.split_first()? else { return None };
     let mut reader = Reader { rest, parts: 0 };
@@ -30,14 +30,14 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    /// Reads a big-endian number of that many bytes.
-    fn number(&mut self, bytes: usize) -> Option<usize> {
+    /// Reads a big-endian unsigned number that is `bytes` bytes long.
+    fn read_uint(&mut self, bytes: usize) -> Option<usize> {
         Some(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
-    /// Reads a length of that many bytes, and as many bytes as it says.
-    fn sized(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
-        let length = self.number(length_bytes)?;
+    /// Reads a length prefix of `length_bytes` bytes, and then returns that many bytes.
+    fn read_length_prefixed(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
+        let length = self.read_uint(length_bytes)?;
         self.take(length)
     }
 
@@ -46,22 +46,22 @@ impl<'a> Reader<'a> {
         if depth > DEPTH_MAX || self.parts > PARTS_MAX {
             return None;
         }
-        Some(match self.number(1)? {
-            97 => Term::Integer(self.number(1)? as i64),
-            98 => Term::Integer(i64::from(self.number(4)? as u32 as i32)),
-            110 => self.big(1)?,
-            111 => self.big(4)?,
+        Some(match self.read_uint(1)? {
+            97 => Term::Integer(self.read_uint(1)? as i64),
+            98 => Term::Integer(i64::from(self.read_uint(4)? as u32 as i32)),
+            110 => self.read_big_integer(1)?,
+            111 => self.read_big_integer(4)?,
             70 => Term::Float(f64::from_be_bytes(self.take(8)?.try_into().ok()?)),
             99 => Term::Float(text(self.take(31)?).trim_end_matches('\0').parse().ok()?),
-            100 => Term::Atom(latin1(self.sized(2)?)),
-            115 => Term::Atom(latin1(self.sized(1)?)),
-            118 => Term::Atom(text(self.sized(2)?)),
-            119 => Term::Atom(text(self.sized(1)?)),
-            109 => Term::Binary(self.sized(4)?.to_vec()),
-            107 => Term::Text(latin1(self.sized(2)?)),
+            100 => Term::Atom(latin1(self.read_length_prefixed(2)?)),
+            115 => Term::Atom(latin1(self.read_length_prefixed(1)?)),
+            118 => Term::Atom(text(self.read_length_prefixed(2)?)),
+            119 => Term::Atom(text(self.read_length_prefixed(1)?)),
+            109 => Term::Binary(self.read_length_prefixed(4)?.to_vec()),
+            107 => Term::Text(latin1(self.read_length_prefixed(2)?)),
             106 => Term::List(Vec::new()),
             108 => {
-                let count = self.number(4)?;
+                let count = self.read_uint(4)?;
                 let mut parts = self.terms(count, depth)?;
                 match self.term(depth + 1)? {
                     Term::List(end) if end.is_empty() => {}
@@ -70,37 +70,37 @@ impl<'a> Reader<'a> {
                 Term::List(parts)
             }
             104 => {
-                let count = self.number(1)?;
+                let count = self.read_uint(1)?;
                 Term::Tuple(self.terms(count, depth)?)
             }
             105 => {
-                let count = self.number(4)?;
+                let count = self.read_uint(4)?;
                 Term::Tuple(self.terms(count, depth)?)
             }
             116 => {
-                let count = self.number(4)?;
+                let count = self.read_uint(4)?;
                 let mut pairs = Vec::new();
                 for _ in 0..count {
                     pairs.push((self.term(depth + 1)?, self.term(depth + 1)?));
                 }
                 Term::Map(pairs)
             }
-            103 => self.opaque("#Pid", 9, depth)?,
-            88 => self.opaque("#Pid", 12, depth)?,
-            102 => self.opaque("#Port", 5, depth)?,
-            89 => self.opaque("#Port", 8, depth)?,
-            120 => self.opaque("#Port", 12, depth)?,
-            101 => self.opaque("#Ref", 5, depth)?,
+            103 => self.skip_opaque_term("#Pid", 9, depth)?,
+            88 => self.skip_opaque_term("#Pid", 12, depth)?,
+            102 => self.skip_opaque_term("#Port", 5, depth)?,
+            89 => self.skip_opaque_term("#Port", 8, depth)?,
+            120 => self.skip_opaque_term("#Port", 12, depth)?,
+            101 => self.skip_opaque_term("#Ref", 5, depth)?,
             114 => {
-                let words = self.number(2)?;
-                self.opaque("#Ref", 1 + 4 * words, depth)?
+                let words = self.read_uint(2)?;
+                self.skip_opaque_term("#Ref", 1 + 4 * words, depth)?
             }
             90 => {
-                let words = self.number(2)?;
-                self.opaque("#Ref", 4 + 4 * words, depth)?
+                let words = self.read_uint(2)?;
+                self.skip_opaque_term("#Ref", 4 + 4 * words, depth)?
             }
             112 => {
-                let rest = self.number(4)?.checked_sub(4)?;
+                let rest = self.read_uint(4)?.checked_sub(4)?;
                 self.take(rest)?;
                 Term::Atom("#Fun".to_owned())
             }
@@ -113,14 +113,14 @@ impl<'a> Reader<'a> {
     }
 
     fn terms(&mut self, count: usize, depth: usize) -> Option<Vec<Term>> {
-        // The count may be wrong, so nothing is reserved for it.
+        // The count may be corrupt, so do not preallocate memory for it.
         (0..count).map(|_| self.term(depth + 1)).collect()
     }
 
-    /// Reads a number whose first byte is the lowest.
-    fn big(&mut self, length_bytes: usize) -> Option<Term> {
-        let length = self.number(length_bytes)?;
-        let is_negative = self.number(1)? != 0;
+    /// Reads an Erlang big integer, whose bytes are little endian.
+    fn read_big_integer(&mut self, length_bytes: usize) -> Option<Term> {
+        let length = self.read_uint(length_bytes)?;
+        let is_negative = self.read_uint(1)? != 0;
         let bytes = self.take(length)?;
         let size = bytes
             .iter()
@@ -131,8 +131,8 @@ impl<'a> Reader<'a> {
         Some(number.map_or_else(|| Term::Atom("#Big".to_owned()), Term::Integer))
     }
 
-    /// Reads the name of a node and as many bytes behind it.
-    fn opaque(&mut self, name: &str, bytes: usize, depth: usize) -> Option<Term> {
+    /// Skips a pid, port or reference (a node name, then `bytes` bytes), and returns the placeholder atom `name`.
+    fn skip_opaque_term(&mut self, name: &str, bytes: usize, depth: usize) -> Option<Term> {
         self.term(depth + 1)?;
         self.take(bytes)?;
         Some(Term::Atom(name.to_owned()))

@@ -1,5 +1,5 @@
-//! JSON values as scripts and spreadsheets write them, in exports and in requests. `None` means unreadable: callers refuse the
-//! field by its name, and never take a default in its place.
+//! Lenient parsing of JSON values as scripts and spreadsheets write them, in exports and requests. `None` means unreadable:
+//! callers must reject the field by name, and never use a default instead.
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
@@ -16,7 +16,7 @@ pub fn time(value: &Value) -> Option<u64> {
     number.as_u64().or_else(|| number.as_f64().filter(fits).map(|number| number as u64))
 }
 
-/// Reads a time that may be absent, such as the end of a ban: `Some(None)` for `null` and the words of Erlang.
+/// Reads an optional time, such as the end of a ban. Returns `Some(None)` for `null`, `"undefined"` and `"infinity"`.
 pub fn optional_time(value: &Value) -> Option<Option<u64>> {
     if value.is_null() || value == "undefined" || value == "infinity" {
         Some(None)
@@ -25,8 +25,8 @@ pub fn optional_time(value: &Value) -> Option<Option<u64>> {
     }
 }
 
-/// Reads the end of an application. Forms send an empty text for none, and 4.4 stores it.
-pub fn application_end(value: &Value) -> Option<Option<u64>> {
+/// Reads the expiry time of an API application. Web forms send an empty string for "never", and 4.4 stores it.
+pub fn application_expiry(value: &Value) -> Option<Option<u64>> {
     if value == "" { Some(None) } else { optional_time(value) }
 }
 

@@ -1,5 +1,5 @@
-//! The data of EMQ X 4.4, in the forms of this product: [`Data`]. They come from the database of a node, or from the JSON file of
-//! `emqx_ctl data export`. The node writes such exports too.
+//! Reads the data of EMQ X 4.4 into FlockMQ's types ([`Data`]), from a node's database or from the JSON file of `emqx_ctl
+//! data export`. This crate also writes such exports.
 #![forbid(unsafe_code)]
 
 mod dets;
@@ -16,7 +16,7 @@ mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use auth::passwords::{self, LegacyHash, legacy_hash};
+use auth::passwords::{self, LegacyHash, import_legacy_hash};
 use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role};
 use config::Secret;
 use mqtt::{Epoch, Message};
@@ -27,49 +27,49 @@ pub use mnesia::Database;
 pub use rule_rows::RuleRows;
 pub use write::ExportWriter;
 
-/// The data of a node or an export.
+/// The data that was read from an EMQ X node's database or from an export file.
 #[derive(Debug, Default)]
 pub struct Data {
     /// Users by kind and name.
     pub users: BTreeMap<(Kind, String), User>,
     pub acl: BTreeMap<AclKey, AclEntry>,
-    /// Bans by kind and name, also those that have ended.
+    /// Bans by kind and name, including expired bans.
     pub bans: BTreeMap<(Kind, String), Ban>,
     /// Accounts of operators by kind and name.
     pub accounts: BTreeMap<(AccountKind, String), OldAccount>,
-    /// Retained messages in the order of their topics, without those of the old node itself.
+    /// Retained messages sorted by topic, without the `$SYS` messages of the old node.
     pub retained: Vec<Message>,
     pub delayed: Vec<Delayed>,
-    /// The values that are set for the whole cluster.
+    /// The settings that are set for the whole cluster.
     pub settings: config::ClusterValues,
     pub rule_rows: RuleRows,
-    /// The records of the resources and rules that can run here. The importer makes them from the rows.
+    /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
     pub rule_records: Vec<Record>,
-    /// Things without a counterpart here: their kind, such as `schemas`, and their names.
+    /// The names of items that FlockMQ cannot import, grouped by kind, such as `schemas`.
     pub others: BTreeMap<String, BTreeSet<String>>,
-    /// Entries that are not as EMQ X 4.4 writes them, or have names that are not valid here.
+    /// Descriptions of skipped entries, which are malformed or have names that are not valid in FlockMQ.
     pub invalid: Vec<String>,
 }
 
-/// A record that all nodes of a cluster have.
+/// A key-value record that is replicated to all nodes of a cluster.
 #[derive(Debug, Clone)]
 pub struct Record {
     /// `resources`, `rules`, `bans`, `applications`, `dashboard users`, `users` or `rights`.
     pub kind: &'static str,
     pub key: Vec<u8>,
-    /// JSON.
+    /// The record's value, encoded as JSON.
     pub value: Vec<u8>,
-    /// Milliseconds since 1970 at which the old cluster wrote it; 0 if it does not say.
+    /// The time at which the old cluster wrote the record, in milliseconds since 1970; 0 if unknown.
     pub written_at: u64,
 }
 
-/// Holder, topic and action of an ACL entry. The holder `Kind::All` has an empty name.
+/// The key of an ACL entry: kind and name of its client, topic, action and restriction. `Kind::All` has an empty name.
 pub type AclKey = (Kind, String, String, Action, auth::Restriction);
 
 /// A user of `emqx_auth_mnesia`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
-    /// Salt and hash, for [`auth::passwords::legacy_hash`].
+    /// Salt and hash, for [`auth::passwords::import_legacy_hash`].
     pub secret: Vec<u8>,
     /// Milliseconds since 1970.
     pub created_at: u64,
@@ -78,7 +78,7 @@ pub struct User {
 impl User {
     /// Returns `None` if the secret is too short for a hash.
     fn new(secret: Vec<u8>, created_at: u64) -> Option<User> {
-        let is_hash = legacy_hash(LegacyHash::Plain, &secret).is_some();
+        let is_hash = import_legacy_hash(LegacyHash::Plain, &secret).is_some();
         is_hash.then_some(User { secret, created_at })
     }
 }
@@ -87,14 +87,14 @@ impl User {
 #[derive(Debug, Clone, PartialEq)]
 pub struct OldAccount {
     plain_secret: Option<Secret>,
-    /// Without a hash if there is a plain secret.
+    /// The account's data. Its `hash` is empty if `plain_secret` is set.
     account: Account,
 }
 
 impl OldAccount {
-    /// `None` if the secret is too long.
+    /// Creates an account from a plain-text or already hashed secret. Returns `None` if the secret is too long.
     fn new(secret: &str, account: Account) -> Option<OldAccount> {
-        if passwords::is_own_hash(secret) {
+        if passwords::is_bounded_argon2id_hash(secret) {
             let account = Account { hash: secret.to_owned(), ..account };
             return Some(OldAccount { plain_secret: None, account });
         }
@@ -102,10 +102,10 @@ impl OldAccount {
         Some(OldAccount { plain_secret: Some(Secret::new(plain_secret.to_owned())), account })
     }
 
-    /// `stored` is the password as the database of 4.4 has it. `None` if it is no hash.
-    fn of_dashboard(stored: &[u8], tags: &str) -> Option<OldAccount> {
+    /// Creates a dashboard account. `stored` is the password hash from the 4.4 database. Returns `None` if it is invalid.
+    fn from_dashboard_user(stored: &[u8], tags: &str) -> Option<OldAccount> {
         let account = Account {
-            hash: passwords::dashboard_hash(stored)?,
+            hash: passwords::import_dashboard_hash(stored)?,
             role: Role::Administrator,
             name: String::new(),
             description: tags.to_owned(),
@@ -115,7 +115,7 @@ impl OldAccount {
         Some(OldAccount { plain_secret: None, account })
     }
 
-    /// Returns the account with a hash. Making one takes some milliseconds.
+    /// Returns the account with a hashed secret. Hashing a plain-text secret takes some milliseconds.
     fn into_account(self) -> Option<Account> {
         let Some(secret) = self.plain_secret else { return Some(self.account) };
         Some(Account { hash: passwords::hash(secret.reveal().as_bytes())?, ..self.account })
@@ -126,7 +126,7 @@ impl OldAccount {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delayed {
     pub due: Epoch,
-    /// Number that no other message of that time has.
+    /// An id that is unique among the delayed messages with the same due time.
     pub id: u64,
     pub message: Message,
 }
@@ -137,8 +137,8 @@ impl Data {
         self.rule_records.len() + self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
     }
 
-    /// Returns the records in the order in which 4.4 imports them. An account with a plain secret takes some milliseconds.
-    /// `algorithm` is that of the users' passwords.
+    /// Returns the records in the order in which 4.4 imports them. Hashing an account's plain-text secret takes some
+    /// milliseconds. `algorithm` is the hash algorithm of the users' passwords.
     pub fn records(&self, algorithm: LegacyHash) -> impl Iterator<Item = Record> {
         let record = |kind, key, value: Value, written_at| {
             Some(Record { kind, key, value: value.to_string().into_bytes(), written_at })
@@ -154,20 +154,20 @@ impl Data {
             record(word, Account::key(*kind, name), json!(old.clone().into_account()?), 0)
         });
         let users = self.users.iter().map(move |((kind, name), user)| {
-            let hash = legacy_hash(algorithm, &user.secret)?;
+            let hash = import_legacy_hash(algorithm, &user.secret)?;
             let user = auth::User { hash, scram: None, created_at: user.created_at };
             record("users", auth::User::key(*kind, name), json!(user), user.created_at)
         });
         let acl = self.acl.iter().map(move |((kind, name, ..), entry)| {
             record("rights", entry.key(*kind, name), json!(entry), entry.created_at)
         });
-        // The maps have no entry without a hash, so nothing is lost here.
+        // Every user and account here has a usable hash, so `flatten` drops nothing.
         self.rule_records.iter().cloned().chain(bans.chain(accounts).chain(users).chain(acl).flatten())
     }
 
-    /// Adds the users, ACL entries, bans and other things of `more` that are missing here.
-    pub fn complete(&mut self, mut more: Data) {
-        // `append` overwrites, so what is here goes last.
+    /// Adds the users, ACL entries, bans and other items of `more` that `self` does not have yet.
+    pub fn add_missing_from(&mut self, mut more: Data) {
+        // `append` overwrites equal keys, so append the existing entries last to keep them.
         more.users.append(&mut self.users);
         more.acl.append(&mut self.acl);
         more.bans.append(&mut self.bans);
@@ -175,13 +175,13 @@ impl Data {
         (self.users, self.acl, self.bans) = (more.users, more.acl, more.bans);
         self.accounts = more.accounts;
         more.others.into_iter().for_each(|(kind, names)| self.others.entry(kind).or_default().extend(names));
-        self.rule_rows.complete(more.rule_rows);
+        self.rule_rows.add_missing_from(more.rule_rows);
         self.invalid.extend(more.invalid);
     }
 
-    /// Adds an ACL entry. Publishing and subscribing are separate; the later ACL entry replaces an earlier one.
+    /// Adds an ACL entry, separately for publish and subscribe. Of two entries with the same key, the newer one wins.
     fn add_acl_entry(&mut self, holder: &(Kind, String), entry: AclEntry) {
-        for action in entry.action.each() {
+        for action in entry.action.single_actions() {
             let (kind, name) = holder.clone();
             let key = (kind, name, entry.topic.clone(), *action, entry.only.clone());
             if self.acl.get(&key).is_none_or(|known| known.created_at <= entry.created_at) {

@@ -1,4 +1,4 @@
-//! Reader of a Mnesia directory. A table is what its own files say, changed by the transactions in the logs.
+//! Reader of a Mnesia directory. A table's content is its own files plus the transactions in the logs.
 //!
 //! | file | contents |
 //! |---|---|
@@ -14,7 +14,7 @@ use config::erlang_term::Term;
 
 use crate::{dets, disk_log};
 
-/// Every node of EMQX 5 has the first table, and none of 4.4.
+/// The tables of EMQX 5 that hold users or ACL rules. Every EMQX 5 node has the first one, and no 4.4 node has it.
 const ACCESS_TABLES_OF_5: [(&str, &str); 4] = [
     ("emqx_authn_mnesia", "users for authentication"),
     ("emqx_authn_scram_mnesia", "users for authentication"),
@@ -25,17 +25,17 @@ const ACCESS_TABLES_OF_5: [(&str, &str); 4] = [
 /// The database of a node.
 #[derive(Debug, Default)]
 pub struct Database {
-    /// Its directory.
+    /// The directory of the Mnesia database.
     pub dir: PathBuf,
-    /// Files of which some entries were skipped as they are damaged, a line each.
+    /// One message for each file in which damaged entries were skipped.
     pub damaged: BTreeSet<String>,
-    /// Files that could not be read at all, a line each.
+    /// One message for each file that could not be read at all.
     pub unreadable: BTreeSet<String>,
 }
 
-/// Kind of table.
+/// Whether a Mnesia table has one record per key (`set`) or several (`bag`).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Keys {
+pub(crate) enum TableKind {
     /// One record for each key.
     Unique,
     /// Several records may have the same key.
@@ -43,13 +43,13 @@ pub(crate) enum Keys {
 }
 
 impl Database {
-    /// Finds the database of a node in the data directory of EMQ X: `data/mnesia/NODE`. If there is only one, the name does not
-    /// matter. `data` may also be the directory of the database itself.
+    /// Finds the database of a node in the data directory of EMQ X: `data/mnesia/NODE`. If there is only one database, the
+    /// node name is ignored. `data` may also be the directory of the database itself.
     ///
     /// # Errors
     /// A text for the operator: a directory cannot be read, or there are several databases and none has that name.
     pub fn find(data: &Path, node: &str) -> Result<Option<Database>, String> {
-        let is_database = |dir: &PathBuf| Database::is_in(dir);
+        let is_database = |dir: &PathBuf| Database::exists_in(dir);
         let parent = data.join("mnesia");
         let all: Vec<PathBuf> = match std::fs::read_dir(&parent) {
             Ok(entries) => entries.flatten().map(|entry| entry.path()).filter(is_database).collect(),
@@ -73,35 +73,37 @@ impl Database {
     }
 
     /// True if a directory has the files of a database.
-    pub fn is_in(dir: &Path) -> bool {
+    pub fn exists_in(dir: &Path) -> bool {
         dir.join("schema.DAT").exists()
     }
 
-    /// Returns the databases of all nodes in a data directory, which may also be that of a database itself.
-    pub fn all(data: &Path) -> Vec<Database> {
+    /// Returns the databases of all nodes in a data directory. `data` may also be the directory of a database itself.
+    pub fn find_all(data: &Path) -> Vec<Database> {
         let entries = std::fs::read_dir(data.join("mnesia")).into_iter().flatten().flatten();
         let dirs = entries.map(|entry| entry.path()).chain([data.to_owned()]);
-        dirs.filter(|dir| Database::is_in(dir)).map(|dir| Database { dir, ..Database::default() }).collect()
+        dirs.filter(|dir| Database::exists_in(dir))
+            .map(|dir| Database { dir, ..Database::default() })
+            .collect()
     }
 
-    /// True if EMQX 5 has written it.
-    pub fn is_of_5(&self) -> bool {
+    /// Returns whether EMQX 5 has written this database.
+    pub fn is_from_emqx5(&self) -> bool {
         self.tables().contains(ACCESS_TABLES_OF_5[0].0)
     }
 
-    /// Returns the tables of EMQX 5 with users or ACL rules, and their contents in words. One that cannot be read may have some.
-    pub fn access_tables_of_5(&mut self) -> Vec<(&'static str, &'static str)> {
-        if !self.is_of_5() {
+    /// Returns name and description of each EMQX 5 table with users or ACL rules. Unreadable tables are included too.
+    pub fn emqx5_access_tables(&mut self) -> Vec<(&'static str, &'static str)> {
+        if !self.is_from_emqx5() {
             return Vec::new();
         }
         let may_have_rows = |(table, _): &(&str, &str)| {
             self.unreadable.clear();
-            !self.read(table, Keys::Unique, |_| ()).is_empty() || !self.unreadable.is_empty()
+            !self.read(table, TableKind::Unique, |_| ()).is_empty() || !self.unreadable.is_empty()
         };
         ACCESS_TABLES_OF_5.into_iter().filter(may_have_rows).collect()
     }
 
-    /// Returns the names of the tables that have a file, without that of the schema.
+    /// Returns the names of the tables that have a file, except the schema table.
     pub(crate) fn tables(&self) -> BTreeSet<String> {
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let names = entries.map(|entry| file_name(&entry.path()));
@@ -116,46 +118,46 @@ impl Database {
     pub(crate) fn read<T: PartialEq>(
         &mut self,
         table: &str,
-        keys: Keys,
+        keys: TableKind,
         read: impl Fn(&Term) -> T,
     ) -> Vec<T> {
         let mut rows = Rows { keys, read, rows: BTreeMap::new() };
-        self.file(&format!("{table}.DCD"), |term| rows.write(&term));
-        self.file(&format!("{table}.DCL"), |term| rows.change(table, &term));
+        self.read_log_file(&format!("{table}.DCD"), |term| rows.write(&term));
+        self.read_log_file(&format!("{table}.DCL"), |term| rows.apply_change(table, &term));
         let dets = self.dir.join(format!("{table}.DAT"));
         let was_closed = dets::read(&dets, |term| rows.write(&term));
-        self.note(
+        self.record_file_problem(
             &dets,
             was_closed.map(|closed| {
                 if closed { "" } else { "was not closed; its last changes may be missing" }.to_owned()
             }),
         );
         for log in ["PREVIOUS.LOG", "LATEST.LOG"] {
-            self.file(log, |term| {
+            self.read_log_file(log, |term| {
                 // {commit, Node, Decision, RamCopies, DiscCopies, DiscOnlyCopies, …}
                 if let Term::Tuple(parts) = &term
                     && let [Term::Atom(commit), _, _, _, Term::List(disc), Term::List(disc_only), ..] =
                         parts.as_slice()
                     && commit == "commit"
                 {
-                    disc.iter().chain(disc_only).for_each(|change| rows.change(table, change));
+                    disc.iter().chain(disc_only).for_each(|change| rows.apply_change(table, change));
                 }
             });
         }
         rows.rows.into_values().flatten().collect()
     }
 
-    fn file(&mut self, name: &str, visit: impl FnMut(Term)) {
+    fn read_log_file(&mut self, name: &str, visit: impl FnMut(Term)) {
         let path = self.dir.join(name);
         let damaged = disk_log::read(&path, visit);
         let text = |bytes| {
             if bytes == 0 { String::new() } else { format!("has {bytes} damaged bytes, which were skipped") }
         };
-        self.note(&path, damaged.map(text));
+        self.record_file_problem(&path, damaged.map(text));
     }
 
-    /// Notes a fault of a file. Most tables have only some of the files.
-    fn note(&mut self, path: &Path, fault: io::Result<String>) {
+    /// Records a file as damaged or unreadable. A missing file is ignored: most tables have only some of the files.
+    fn record_file_problem(&mut self, path: &Path, fault: io::Result<String>) {
         match fault {
             Ok(fault) if fault.is_empty() => {}
             Ok(fault) => drop(self.damaged.insert(format!("{} {fault}", path.display()))),
@@ -167,14 +169,14 @@ impl Database {
 
 /// The rows of a table by the text of their key.
 struct Rows<T, F> {
-    keys: Keys,
+    keys: TableKind,
     read: F,
     rows: BTreeMap<String, Vec<T>>,
 }
 
 impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
     /// Applies a change `{{Table, Key}, Record, Operation}` if it is about this table.
-    fn change(&mut self, table: &str, change: &Term) {
+    fn apply_change(&mut self, table: &str, change: &Term) {
         let Term::Tuple(change) = change else { return };
         let [Term::Tuple(id), record, Term::Atom(operation)] = change.as_slice() else { return };
         let [Term::Atom(of), key] = id.as_slice() else { return };
@@ -205,7 +207,7 @@ impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
         }
         let row = (self.read)(record);
         let rows = self.rows.entry(key.to_string()).or_default();
-        if self.keys == Keys::Unique {
+        if self.keys == TableKind::Unique {
             rows.clear();
         }
         if !rows.contains(&row) {

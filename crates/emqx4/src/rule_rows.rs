@@ -11,14 +11,14 @@ pub struct RuleRows {
 
 impl RuleRows {
     /// Adds the rows of `more` whose ids are missing here.
-    pub(crate) fn complete(&mut self, more: RuleRows) {
+    pub(crate) fn add_missing_from(&mut self, more: RuleRows) {
         for (rows, mut more) in [(&mut self.rules, more.rules), (&mut self.resources, more.resources)] {
             more.retain(|new| rows.iter().all(|known| known["id"] != new["id"]));
             rows.append(&mut more);
         }
     }
 
-    /// Until 4.2 a web hook has the method and the headers of its actions, and its time limits are seconds.
+    /// Upgrades web hooks from 4.2 and earlier, where the resource held the method and headers, and timeouts were seconds.
     pub(crate) fn upgrade_web_hooks(&mut self) {
         for resource in self.resources.iter_mut().filter(|resource| resource["type"] == "web_hook") {
             let id = resource["id"].clone();
@@ -51,54 +51,57 @@ fn upgrade_actions(actions: Option<&mut Value>, resource: &Value, method: &Value
     }
 }
 
-/// `{rule, Id, Topics, Sql, five parts of the parsed SQL, OnActionFailed, Actions, IsEnabled, CreatedAt, Description, State}`. Early
-/// releases have no state.
-pub(crate) fn rule(record: &[Term]) -> Option<Value> {
+/// Converts `{rule, Id, Topics, Sql, five parts of the parsed SQL, OnActionFailed, Actions, IsEnabled, CreatedAt,
+/// Description, State}` to JSON. Early releases have no `State`.
+pub(crate) fn rule_to_json(record: &[Term]) -> Option<Value> {
     let [id, _, sql, _, _, _, _, _, on_failure, list, enabled, created_at, description, state @ ..] = record
     else {
         return None;
     };
-    // 4.4 switches a rule off while its resource is down at the start.
-    let is_waiting = state.first().and_then(value).is_some_and(|state| state == "refresh_failed_at_bootup");
+    // EMQ X 4.4 disables a rule if its resource is down at start-up. Import such a rule as enabled.
+    let is_waiting =
+        state.first().and_then(term_to_json).is_some_and(|state| state == "refresh_failed_at_bootup");
     Some(json!({
-        "id": value(id)?,
-        "rawsql": value(sql)?,
-        "actions": actions(list)?,
-        "enabled": value(enabled)? == true || is_waiting,
-        "on_action_failed": value(on_failure)?,
-        "created_at": value(created_at),
-        "description": value(description),
+        "id": term_to_json(id)?,
+        "rawsql": term_to_json(sql)?,
+        "actions": actions_to_json(list)?,
+        "enabled": term_to_json(enabled)? == true || is_waiting,
+        "on_action_failed": term_to_json(on_failure)?,
+        "created_at": term_to_json(created_at),
+        "description": term_to_json(description),
     }))
 }
 
-/// `[{action_instance, Id, Name, Fallbacks, Args}]`
-fn actions(list: &Term) -> Option<Value> {
+/// Converts `[{action_instance, Id, Name, Fallbacks, Args}]` to JSON.
+fn actions_to_json(list: &Term) -> Option<Value> {
     let Term::List(all) = list else { return None };
     let action = |action: &Term| {
         let Term::Tuple(parts) = action else { return None };
         let [_, id, name, fallbacks, args] = parts.as_slice() else { return None };
         Some(
-            json!({"id": value(id)?, "name": value(name)?, "fallbacks": actions(fallbacks)?, "args": value(args)?}),
+            json!({"id": term_to_json(id)?, "name": term_to_json(name)?, "fallbacks": actions_to_json(fallbacks)?, "args": term_to_json(args)?}),
         )
     };
     all.iter().map(action).collect()
 }
 
-/// `{resource, Id, Type, Config, CreatedAt, Description}`
-pub(crate) fn resource(record: &[Term]) -> Option<Value> {
+/// Converts `{resource, Id, Type, Config, CreatedAt, Description}` to JSON.
+pub(crate) fn resource_to_json(record: &[Term]) -> Option<Value> {
     let [id, kind, config, created_at, description] = record else { return None };
     Some(json!({
-        "id": value(id)?,
-        "type": value(kind)?,
-        "config": value(config)?,
-        "created_at": value(created_at),
-        "description": value(description),
+        "id": term_to_json(id)?,
+        "type": term_to_json(kind)?,
+        "config": term_to_json(config)?,
+        "created_at": term_to_json(created_at),
+        "description": term_to_json(description),
     }))
 }
 
-/// Converts a term that was made from JSON. An object is a map or a list of pairs, and `[{}]` is an empty one.
-fn value(term: &Term) -> Option<Value> {
-    let pair = |name: &Term, content: &Term| Some((value(name)?.as_str()?.to_owned(), value(content)?));
+/// Converts a term that was made from JSON back to JSON. An object is a map or a list of pairs; `[{}]` is an empty object.
+fn term_to_json(term: &Term) -> Option<Value> {
+    let pair = |name: &Term, content: &Term| {
+        Some((term_to_json(name)?.as_str()?.to_owned(), term_to_json(content)?))
+    };
     Some(match term {
         Term::Atom(word) if word == "undefined" || word == "null" => Value::Null,
         Term::Atom(word) => word.parse().map_or_else(|_| json!(word), Value::Bool),
@@ -116,7 +119,7 @@ fn value(term: &Term) -> Option<Value> {
             });
             pairs.collect::<Option<Map<_, _>>>()?.into()
         }
-        Term::List(items) => items.iter().map(value).collect::<Option<_>>()?,
+        Term::List(items) => items.iter().map(term_to_json).collect::<Option<_>>()?,
         Term::Tuple(_) => return None,
     })
 }

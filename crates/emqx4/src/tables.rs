@@ -1,21 +1,21 @@
-//! The records of EMQ X 4.4 in its tables. Their definitions are in `include/` of its applications.
+//! Decodes the records in the Mnesia tables of EMQ X 4.4. They are defined in `include/` of its Erlang applications.
 
-use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role, is_name};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role, is_valid_name};
 use config::erlang_term::Term;
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
 
-use crate::mnesia::{Database, Keys};
+use crate::mnesia::{Database, TableKind};
 use crate::{Data, Delayed, OldAccount, User, rule_rows};
 
-/// Tables whose records have no counterpart, with the kind of thing in them.
+/// Tables that FlockMQ cannot import, each with a description of its records.
 const OTHERS: &[(&str, &str)] = &[
     ("emqx_trace", "traces"),
     ("scram_auth", "SCRAM users"),
     ("emqx_activated_alarm", "alarms"),
     ("emqx_deactivated_alarm", "alarms"),
 ];
-/// Tables that are read, and those that only say which node it was.
+/// The tables that are imported, and the tables that only identify the old node.
 const KNOWN: &[&str] = &[
     "emqx_user",
     "emqx_acl",
@@ -30,43 +30,50 @@ const KNOWN: &[&str] = &[
     "emqx_telemetry",
 ];
 
-/// A value, or the key of a record that has none here.
-type Row<T> = Result<T, String>;
+/// A decoded record, or the key of a record that cannot be decoded.
+type DecodedRow<T> = Result<T, String>;
 
 impl Database {
-    /// Reads everything. Notes files with faults.
+    /// Reads all tables, and records which files are damaged or unreadable.
     pub fn read_all(&mut self) -> Data {
         let mut data = Data::default();
-        let users = self.read("emqx_user", Keys::Unique, |record| row(record, user));
-        data.users = data.valid("user", users).collect();
-        // Early releases of 4.3 have a record for each ACL entry. Later ones move them to the second table while they run.
-        let old = self.read("emqx_acl", Keys::Shared, |record| row(record, old_acl_entry));
-        for (holder, entry) in data.valid("right", old).flatten().collect::<Vec<_>>() {
+        let users = self.read("emqx_user", TableKind::Unique, |record| decode_row(record, parse_user));
+        data.users = data.keep_valid_rows("user", users).collect();
+        // Early 4.3 releases have one record per ACL entry in `emqx_acl`. Later releases migrate them to `emqx_acl2` at run
+        // time.
+        let old = self.read("emqx_acl", TableKind::Shared, |record| decode_row(record, old_acl_entry));
+        for (holder, entry) in data.keep_valid_rows("right", old).flatten().collect::<Vec<_>>() {
             data.add_acl_entry(&holder, entry);
         }
-        let new = self.read("emqx_acl2", Keys::Unique, |record| row(record, acl));
-        for (holder, acl) in data.valid("right", new).collect::<Vec<_>>() {
+        let new = self.read("emqx_acl2", TableKind::Unique, |record| decode_row(record, parse_acl2_record));
+        for (holder, acl) in data.keep_valid_rows("right", new).collect::<Vec<_>>() {
             acl.into_iter().for_each(|entry| data.add_acl_entry(&holder, entry));
         }
-        let bans = self.read("emqx_banned", Keys::Unique, |record| row(record, ban));
-        data.bans = data.valid("ban", bans).collect();
-        let applications = self.read("mqtt_app", Keys::Unique, |record| row(record, application));
-        let users = self.read("mqtt_admin", Keys::Unique, |record| row(record, dashboard_user));
-        let applications = data.valid("application", applications);
-        data.accounts = applications.chain(data.valid("dashboard user", users)).collect();
-        let retained = self.read("emqx_retainer", Keys::Unique, |record| row(record, retained));
-        // The new node publishes its own messages there.
+        let bans = self.read("emqx_banned", TableKind::Unique, |record| decode_row(record, parse_ban));
+        data.bans = data.keep_valid_rows("ban", bans).collect();
+        let applications =
+            self.read("mqtt_app", TableKind::Unique, |record| decode_row(record, parse_application));
+        let users = self.read("mqtt_admin", TableKind::Unique, |record| decode_row(record, dashboard_user));
+        let applications = data.keep_valid_rows("application", applications);
+        data.accounts = applications.chain(data.keep_valid_rows("dashboard user", users)).collect();
+        let retained = self
+            .read("emqx_retainer", TableKind::Unique, |record| decode_row(record, parse_retained_message));
+        // Skip `$SYS` topics: the new node publishes its own messages there.
         let is_of_client = |message: &Message| !message.view().topic.starts_with("$SYS/");
-        data.retained = data.valid("retained message", retained).filter(is_of_client).collect();
+        data.retained = data.keep_valid_rows("retained message", retained).filter(is_of_client).collect();
         data.retained.sort_by(|a, b| a.topic_bytes().cmp(b.topic_bytes()));
-        let delayed = self.read("emqx_mod_delayed", Keys::Unique, |record| row(record, delayed));
-        data.delayed = data.valid("delayed message", delayed).collect();
-        let rules = self.read("emqx_rule", Keys::Unique, |record| row(record, rule_rows::rule));
-        data.rule_rows.rules = data.valid("rule", rules).collect();
-        let resources = self.read("emqx_resource", Keys::Unique, |record| row(record, rule_rows::resource));
-        data.rule_rows.resources = data.valid("resource", resources).collect();
+        let delayed = self
+            .read("emqx_mod_delayed", TableKind::Unique, |record| decode_row(record, parse_delayed_message));
+        data.delayed = data.keep_valid_rows("delayed message", delayed).collect();
+        let rules =
+            self.read("emqx_rule", TableKind::Unique, |record| decode_row(record, rule_rows::rule_to_json));
+        data.rule_rows.rules = data.keep_valid_rows("rule", rules).collect();
+        let resources = self.read("emqx_resource", TableKind::Unique, |record| {
+            decode_row(record, rule_rows::resource_to_json)
+        });
+        data.rule_rows.resources = data.keep_valid_rows("resource", resources).collect();
         for table in self.tables().into_iter().filter(|table| !KNOWN.contains(&table.as_str())) {
-            let names = self.read(&table, Keys::Unique, key);
+            let names = self.read(&table, TableKind::Unique, record_key);
             let kind = OTHERS.iter().find(|(name, _)| *name == table).map(|(_, kind)| (*kind).to_owned());
             if !names.is_empty() {
                 let kind = kind.unwrap_or_else(|| format!("records of the table {table}"));
@@ -78,26 +85,30 @@ impl Database {
 }
 
 impl Data {
-    /// Returns the valid rows and notes the others.
-    fn valid<T>(&mut self, kind: &str, rows: Vec<Row<T>>) -> impl Iterator<Item = T> + use<T> {
+    /// Returns the valid rows, and adds the keys of the other rows to `invalid`.
+    fn keep_valid_rows<T>(
+        &mut self,
+        kind: &str,
+        rows: Vec<DecodedRow<T>>,
+    ) -> impl Iterator<Item = T> + use<T> {
         let (valid, invalid): (Vec<_>, Vec<_>) = rows.into_iter().partition(Result::is_ok);
         self.invalid.extend(invalid.into_iter().filter_map(Result::err).map(|key| format!("{kind} {key}")));
         valid.into_iter().flatten()
     }
 }
 
-fn row<T>(record: &Term, read: fn(&[Term]) -> Option<T>) -> Row<T> {
-    let parts = parts(record).and_then(|parts| parts.get(1..)).unwrap_or_default();
-    read(parts).ok_or_else(|| key(record))
+fn decode_row<T>(record: &Term, read: fn(&[Term]) -> Option<T>) -> DecodedRow<T> {
+    let parts = tuple_elements(record).and_then(|parts| parts.get(1..)).unwrap_or_default();
+    read(parts).ok_or_else(|| record_key(record))
 }
 
 /// Returns the key of a record as text.
-fn key(record: &Term) -> String {
-    let key = parts(record).and_then(|parts| parts.get(1));
+fn record_key(record: &Term) -> String {
+    let key = tuple_elements(record).and_then(|parts| parts.get(1));
     key.map_or_else(String::new, |key| text(key).unwrap_or_else(|| key.to_string()))
 }
 
-fn parts(term: &Term) -> Option<&[Term]> {
+fn tuple_elements(term: &Term) -> Option<&[Term]> {
     if let Term::Tuple(parts) = term { Some(parts) } else { None }
 }
 
@@ -112,48 +123,48 @@ fn text(term: &Term) -> Option<String> {
 fn time(term: &Term) -> Option<u64> {
     match term {
         Term::Integer(time) => u64::try_from(*time).ok(),
-        // The REST API of 4.4 stores a time in the type that it gets.
+        // The REST API of 4.4 stores a time with whatever JSON type it receives, so accept strings and floats too.
         other => crate::lenient::time(&text(other).unwrap_or_else(|| other.to_string()).into()),
     }
 }
 
-/// `{clientid, Id}`, `{username, Name}` or `all`.
-fn holder(term: &Term) -> Option<(Kind, String)> {
+/// Parses whom a record applies to: `{clientid, Id}`, `{username, Name}` or `all`.
+fn parse_kind_and_name(term: &Term) -> Option<(Kind, String)> {
     if *term == Term::Atom("all".to_owned()) {
         return Some((Kind::All, String::new()));
     }
-    let [Term::Atom(kind), name] = parts(term)? else { return None };
+    let [Term::Atom(kind), name] = tuple_elements(term)? else { return None };
     let kind = Kind::parse(kind).filter(|kind| matches!(kind, Kind::ClientId | Kind::Username))?;
-    text(name).filter(|name| is_name(name)).map(|name| (kind, name))
+    text(name).filter(|name| is_valid_name(name)).map(|name| (kind, name))
 }
 
-fn user(record: &[Term]) -> Option<((Kind, String), User)> {
+fn parse_user(record: &[Term]) -> Option<((Kind, String), User)> {
     let [login, Term::Binary(secret), created_at] = record else { return None };
-    let login = holder(login).filter(|(kind, _)| *kind != Kind::All)?;
+    let login = parse_kind_and_name(login).filter(|(kind, _)| *kind != Kind::All)?;
     Some((login, User::new(secret.clone(), time(created_at)?)?))
 }
 
-type Holder = (Kind, String);
+type KindAndName = (Kind, String);
 
-/// `{emqx_acl, {Holder, Topic}, Action, Access, CreatedAt}`. The record that marks the beginning of the move to the other table is
-/// no ACL entry.
-fn old_acl_entry(record: &[Term]) -> Option<Option<(Holder, AclEntry)>> {
+/// Parses `{emqx_acl, {Who, Topic}, Action, Access, CreatedAt}`. Returns `Some(None)` for the record that marks the start of
+/// the migration to `emqx_acl2`, which is not an ACL entry.
+fn old_acl_entry(record: &[Term]) -> Option<Option<(KindAndName, AclEntry)>> {
     let [key, action, access, created_at] = record else { return None };
     if matches!(key, Term::Atom(_)) {
         return Some(None);
     }
-    let [who, topic] = parts(key)? else { return None };
-    Some(Some((holder(who)?, acl_entry(access, action, topic, created_at)?)))
+    let [who, topic] = tuple_elements(key)? else { return None };
+    Some(Some((parse_kind_and_name(who)?, acl_entry(access, action, topic, created_at)?)))
 }
 
-/// `{emqx_acl2, Holder, [{Access, Action, Topic, CreatedAt}]}`
-fn acl(record: &[Term]) -> Option<(Holder, Vec<AclEntry>)> {
+/// Parses `{emqx_acl2, Who, [{Access, Action, Topic, CreatedAt}]}`.
+fn parse_acl2_record(record: &[Term]) -> Option<(KindAndName, Vec<AclEntry>)> {
     let [who, Term::List(rules)] = record else { return None };
     let rules = rules.iter().map(|rule| {
-        let [access, action, topic, created_at] = parts(rule)? else { return None };
+        let [access, action, topic, created_at] = tuple_elements(rule)? else { return None };
         acl_entry(access, action, topic, created_at)
     });
-    Some((holder(who)?, rules.collect::<Option<_>>()?))
+    Some((parse_kind_and_name(who)?, rules.collect::<Option<_>>()?))
 }
 
 fn acl_entry(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
@@ -168,17 +179,17 @@ fn acl_entry(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> O
         "pubsub" => Action::PubSub,
         _ => return None,
     };
-    let topic = text(topic).filter(|topic| is_name(topic))?;
+    let topic = text(topic).filter(|topic| is_valid_name(topic))?;
     Some(AclEntry { topic, action, allow, only: auth::Restriction::default(), created_at: time(created_at)? })
 }
 
-/// `{banned, {Kind, Who}, By, Reason, At, Until}`, with an address as a tuple of numbers.
-fn ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
+/// Parses `{banned, {Kind, Who}, By, Reason, At, Until}`, in which an IP address is a tuple of numbers.
+fn parse_ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
     let [who, by, reason, at, until] = record else { return None };
-    let who = holder(who).or_else(|| {
-        let [Term::Atom(kind), address] = parts(who)? else { return None };
+    let who = parse_kind_and_name(who).or_else(|| {
+        let [Term::Atom(kind), address] = tuple_elements(who)? else { return None };
         let is_address = ["peerhost", "ip_address"].contains(&kind.as_str());
-        is_address.then(|| Some((Kind::PeerHost, ip_address(parts(address)?)?)))?
+        is_address.then(|| Some((Kind::PeerHost, ip_address(tuple_elements(address)?)?)))?
     })?;
     let until = match until {
         Term::Atom(_) => None,
@@ -188,8 +199,8 @@ fn ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
     Some((who, Ban { by: words(by), reason: words(reason), at: time(at)?, until }))
 }
 
-/// `{mqtt_app, Id, Secret, Name, Description, IsEnabled, ExpiresAt}`
-fn application(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
+/// Parses an API application: `{mqtt_app, Id, Secret, Name, Description, IsEnabled, ExpiresAt}`.
+fn parse_application(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
     let [id, secret, name, description, status, expired] = record else { return None };
     let account = Account {
         hash: String::new(),
@@ -199,15 +210,15 @@ fn application(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
         enabled: *status == Term::Atom("true".to_owned()),
         expires_at: time(expired),
     };
-    let id = text(id).filter(|id| is_name(id))?;
+    let id = text(id).filter(|id| is_valid_name(id))?;
     Some(((AccountKind::Application, id), OldAccount::new(&text(secret)?, account)?))
 }
 
-/// `{mqtt_admin, Name, Password, Tags}`
+/// Parses a dashboard user: `{mqtt_admin, Name, Password, Tags}`.
 fn dashboard_user(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
     let [name, Term::Binary(password), tags] = record else { return None };
-    let name = text(name).filter(|name| is_name(name))?;
-    let account = OldAccount::of_dashboard(password, &text(tags).unwrap_or_default())?;
+    let name = text(name).filter(|name| is_valid_name(name))?;
+    let account = OldAccount::from_dashboard_user(password, &text(tags).unwrap_or_default())?;
     Some(((AccountKind::User, name), account))
 }
 
@@ -223,40 +234,41 @@ fn ip_address(numbers: &[Term]) -> Option<String> {
     }
 }
 
-/// `{retained, Levels, Message, ExpiresAt}`. The node calculates the end again, from the message and `retainer.expiry_interval`.
-fn retained(record: &[Term]) -> Option<Message> {
+/// Parses `{retained, Levels, Message, ExpiresAt}`. The node recomputes the expiry from the message and
+/// `retainer.expiry_interval`.
+fn parse_retained_message(record: &[Term]) -> Option<Message> {
     let [_, message, _] = record else { return None };
     application_message(message)
 }
 
-/// `{delayed_message, {Seconds, Id}, Message}`
-fn delayed(record: &[Term]) -> Option<Delayed> {
+/// Parses `{delayed_message, {Seconds, Id}, Message}`.
+fn parse_delayed_message(record: &[Term]) -> Option<Delayed> {
     let [key, message] = record else { return None };
-    let [due, Term::Binary(id)] = parts(key)? else { return None };
-    // The id has its time in microseconds first, and a number for that microsecond at the end.
+    let [due, Term::Binary(id)] = tuple_elements(key)? else { return None };
+    // The id starts with a time in microseconds, and ends with a sequence number within that microsecond.
     let (time_of_id, end) = (id.first_chunk::<8>()?, id.last_chunk::<2>()?);
     let id = u64::from_be_bytes(*time_of_id) << 12 ^ u64::from(u16::from_be_bytes(*end));
     Some(Delayed { due: Epoch(time(due)?.checked_mul(1_000)?), id, message: application_message(message)? })
 }
 
-/// `{message, Id, QoS, From, Flags, Headers, Topic, Payload, Timestamp}`
+/// Parses `{message, Id, QoS, From, Flags, Headers, Topic, Payload, Timestamp}`.
 fn application_message(term: &Term) -> Option<Message> {
     let [_, _, Term::Integer(qos), from, flags, headers, name, Term::Binary(payload), created, ..] =
-        parts(term)?
+        tuple_elements(term)?
     else {
         return None;
     };
     let name = text(name).filter(|name| topic::valid_name(name, None))?;
-    let (publisher, given) = (text(from)?, entry(headers, "properties"));
+    let (publisher, given) = (text(from)?, map_value(headers, "properties"));
     let mut properties = Vec::new();
-    pairs(given).iter().for_each(|(key, value)| write_property(key, value, &mut properties));
-    let expiry = given.and_then(|given| time(entry(given, "Message-Expiry-Interval")?));
+    map_pairs(given).iter().for_each(|(key, value)| write_property(key, value, &mut properties));
+    let expiry = given.and_then(|given| time(map_value(given, "Message-Expiry-Interval")?));
     let message = MessageRef {
         topic: &name,
         payload,
         properties: Properties::check(&properties, on::PUBLISH).ok()?,
         qos: u8::try_from(*qos).ok().and_then(QoS::from_bits)?,
-        retain: entry(flags, "retain") == Some(&Term::Atom("true".to_owned())),
+        retain: map_value(flags, "retain") == Some(&Term::Atom("true".to_owned())),
         created: Epoch(time(created)?),
         expiry: expiry.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
         publisher: publisher.as_bytes(),
@@ -264,7 +276,7 @@ fn application_message(term: &Term) -> Option<Message> {
     Some(message.to_message())
 }
 
-/// Writes a property that subscribers get. The others have had their effect.
+/// Encodes an MQTT property if it is forwarded to subscribers. Other properties are no longer needed and are skipped.
 fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
     let Term::Atom(key) = key else { return };
     let words = text(value).unwrap_or_default();
@@ -277,7 +289,7 @@ fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
         ("Correlation-Data", Term::Binary(data)) => Property::CorrelationData(data).write(out),
         ("User-Property", Term::List(users)) => {
             for user in users {
-                let [name, value] = parts(user).unwrap_or_default() else { continue };
+                let [name, value] = tuple_elements(user).unwrap_or_default() else { continue };
                 let (name, value) = (text(name).unwrap_or_default(), text(value).unwrap_or_default());
                 Property::User((&name, &value)).write(out);
             }
@@ -286,12 +298,12 @@ fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
     }
 }
 
-fn pairs(map: Option<&Term>) -> &[(Term, Term)] {
+fn map_pairs(map: Option<&Term>) -> &[(Term, Term)] {
     if let Some(Term::Map(pairs)) = map { pairs } else { &[] }
 }
 
-/// Returns the value of an atom in a map.
-fn entry<'a>(map: &'a Term, key: &str) -> Option<&'a Term> {
-    let found = pairs(Some(map)).iter().find(|(name, _)| matches!(name, Term::Atom(name) if name == key));
+/// Returns the value for an atom key in an Erlang map.
+fn map_value<'a>(map: &'a Term, key: &str) -> Option<&'a Term> {
+    let found = map_pairs(Some(map)).iter().find(|(name, _)| matches!(name, Term::Atom(name) if name == key));
     found.map(|(_, value)| value)
 }

@@ -286,7 +286,7 @@ fn users_and_acl_rules_of_emqx_5_are_told_from_those_of_4_4() {
     let (old, new) = (dir.path().join("4/mnesia/a@h"), dir.path().join("5/mnesia/a@h"));
     write_database(&old);
     fs::create_dir_all(&new).unwrap();
-    let found = |data: &str| Database::all(&dir.path().join(data))[0].access_tables_of_5();
+    let found = |data: &str| Database::find_all(&dir.path().join(data))[0].emqx5_access_tables();
     assert_eq!(found("4"), []);
     for table in ["schema.DAT", "emqx_authn_mnesia.DCD", "emqx_acl.DCD"] {
         fs::write(new.join(table), log("")).unwrap();
@@ -373,7 +373,7 @@ fn an_export_comes_back_as_it_was() {
         (Account::key(AccountKind::User, "night"), json!(night)),
     ];
     for (key, value) in records {
-        access.write_yielding(&key, Some(value.to_string().as_bytes()));
+        access.write_low_priority(&key, Some(value.to_string().as_bytes()));
     }
     let mut properties = Vec::new();
     Property::User(("k", "v")).write(&mut properties);
@@ -405,7 +405,8 @@ fn an_export_comes_back_as_it_was() {
     assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
 
     let data = Data::from_export(&text).unwrap();
-    let same = legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
+    let same =
+        import_legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
     assert_eq!(same, Some(joe.hash));
     assert_eq!(data.acl.values().map(|entry| entry.created_at).collect::<Vec<_>>(), [7, 8]);
     assert_eq!(data.bans[&(Kind::PeerHost, "10.0.0.1".to_owned())], ban);

@@ -1,5 +1,5 @@
-//! Writes exports in the form of EMQ X 4.4, a line for each entry. Things that 4.4 has no field for are under a key that
-//! it ignores.
+//! Writes exports in the format of EMQ X 4.4, one line for each entry. Data that 4.4 has no field for is stored under a key
+//! that 4.4 ignores.
 
 use std::io::{self, Write};
 
@@ -24,11 +24,11 @@ impl<W: Write> ExportWriter<W> {
         ExportWriter { out, written }
     }
 
-    /// Writes the whole export and returns what it was written to. `date` is the local time, and `messages` returns the next
-    /// retained messages, none at the end.
+    /// Writes the whole export, and returns the writer. `date` is the local time. `messages` returns the next batch of
+    /// retained messages, and an empty list at the end.
     ///
     /// # Errors
-    /// The output takes no more.
+    /// Writing to the output failed.
     pub fn write(
         mut self,
         lists: &Lists,
@@ -40,35 +40,35 @@ impl<W: Write> ExportWriter<W> {
         // In 4.4 the order of ACL entries decides which of them is the newest.
         let mut acl = lists.acl();
         acl.sort_by_key(|(_, _, entry)| entry.created_at);
-        // 4.4 would overlook a restriction, and grant the whole ACL entry.
+        // Keep restricted entries apart: 4.4 would ignore the QoS or retain restriction and apply the entry to everything.
         let (acl, restricted): (Vec<_>, Vec<_>) =
-            acl.into_iter().partition(|(_, _, entry)| entry.only.is_none());
+            acl.into_iter().partition(|(_, _, entry)| entry.only.is_unrestricted());
         let applications = || lists.accounts(AccountKind::Application);
         let users = || lists.accounts(AccountKind::User);
 
         self.out.write_all(b"{\"version\":\"4.4\",\n")?;
-        self.rows("rules", rule_rows.rules.into_iter())?;
-        self.rows("resources", rule_rows.resources.into_iter())?;
-        self.rows("blacklist", lists.bans(0).into_iter().map(ban))?;
-        self.rows("apps", applications().map(application))?;
-        self.rows("users", users().map(dashboard_user))?;
-        self.rows(
+        self.write_rows("rules", rule_rows.rules.into_iter())?;
+        self.write_rows("resources", rule_rows.resources.into_iter())?;
+        self.write_rows("blacklist", lists.bans(0).into_iter().map(ban_row))?;
+        self.write_rows("apps", applications().map(application_row))?;
+        self.write_rows("users", users().map(dashboard_user))?;
+        self.write_rows(
             "auth_mnesia",
             lists.users().into_iter().map(|(kind, name, user)| {
-                let password = BASE64_STANDARD.encode(passwords::exported(&user.hash));
+                let password = BASE64_STANDARD.encode(passwords::export_hash(&user.hash));
                 json!({"login": name, "type": kind.word(), "password": password, "created_at": user.created_at})
             }),
         )?;
-        self.rows("acl_mnesia", acl.into_iter().map(acl_entry))?;
+        self.write_rows("acl_mnesia", acl.into_iter().map(acl_entry))?;
         let roles = |accounts: &mut dyn Iterator<Item = (&str, &Account)>| {
             accounts.map(|(name, account)| (name.to_owned(), json!(account.role))).collect::<Value>()
         };
         let roles = json!({"apps": roles(&mut applications()), "users": roles(&mut users())});
         write!(self.out, "\"date\":{},\n\"{OWN}\":{{", json!(date))?;
         let all = std::iter::from_fn(|| Some(messages()).filter(|next| !next.is_empty())).flatten();
-        self.rows("retained", all.map(|message| retained(&message)))?;
+        self.write_rows("retained", all.map(|message| retained_message_row(&message)))?;
         if !restricted.is_empty() {
-            self.rows("restricted_rights", restricted.into_iter().map(acl_entry))?;
+            self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry))?;
         }
         if !settings.is_empty() {
             writeln!(self.out, "\"settings\":{},", json!(settings))?;
@@ -77,7 +77,7 @@ impl<W: Write> ExportWriter<W> {
         Ok(self.out)
     }
 
-    fn rows(&mut self, name: &str, rows: impl Iterator<Item = Value>) -> io::Result<()> {
+    fn write_rows(&mut self, name: &str, rows: impl Iterator<Item = Value>) -> io::Result<()> {
         write!(self.out, "\"{name}\":[")?;
         for (number, row) in rows.enumerate() {
             write!(self.out, "{}{row}", if number == 0 { "\n" } else { ",\n" })?;
@@ -87,14 +87,14 @@ impl<W: Write> ExportWriter<W> {
     }
 }
 
-/// 4.4 writes an address as a list of character codes.
-fn ban((kind, who, ban): (Kind, &str, &Ban)) -> Value {
+/// Converts a ban to its export row. As in 4.4, an address is written as a list of character codes.
+fn ban_row((kind, who, ban): (Kind, &str, &Ban)) -> Value {
     let name = if kind == Kind::PeerHost { json!(who.as_bytes()) } else { json!(who) };
     let until = ban.until.map_or_else(|| json!("infinity"), |until| json!(until));
     json!({"who": {kind.word(): name}, "by": ban.by, "reason": ban.reason, "at": ban.at, "until": until})
 }
 
-fn application((id, account): (&str, &Account)) -> Value {
+fn application_row((id, account): (&str, &Account)) -> Value {
     json!({
         "id": id,
         "secret": account.hash,
@@ -106,7 +106,7 @@ fn application((id, account): (&str, &Account)) -> Value {
 }
 
 fn dashboard_user((name, account): (&str, &Account)) -> Value {
-    let password = BASE64_STANDARD.encode(passwords::exported_dashboard_hash(&account.hash));
+    let password = BASE64_STANDARD.encode(passwords::export_dashboard_hash(&account.hash));
     json!({"username": name, "password": password, "tags": account.description})
 }
 
@@ -126,7 +126,7 @@ fn acl_entry((kind, name, entry): (Kind, &str, &AclEntry)) -> Value {
     row
 }
 
-fn retained(message: &Message) -> Value {
+fn retained_message_row(message: &Message) -> Value {
     let view = message.view();
     json!({
         "topic": view.topic,

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use protocols::lwm2m::Objects;
 
-/// Far above the size of any file in OMA's registry.
+/// Maximum size of an XML file, far above that of any file in OMA's registry.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns the built-in objects and those of the folder's XML files.
 ///
 /// A file that cannot be read is skipped with a warning, so that it does not keep all devices out.
-pub fn read(folder: &Path) -> Objects {
+pub fn load_objects(folder: &Path) -> Objects {
     let mut objects = Objects::standard();
     let files = xml_files(folder).unwrap_or_else(|error| {
         let folder = folder.display();
@@ -31,13 +31,13 @@ pub fn read(folder: &Path) -> Objects {
     objects
 }
 
-/// The files are sorted, because the later of two equal versions wins.
+/// Lists the XML files of a folder in sorted order, because the later file wins if two define the same version.
 fn xml_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in folder.read_dir()? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_lowercase();
-        // macOS and editors leave hidden files with the same ending.
+        // macOS and editors leave hidden files that also end in `.xml`.
         if name.ends_with(".xml") && !name.starts_with('.') {
             files.push(entry.path());
         }

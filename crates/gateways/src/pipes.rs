@@ -17,52 +17,54 @@ use mqtt::gateway::Control;
 use mqtt::packet::AckKind;
 use mqtt::session::packet_bytes_max;
 use mqtt::{Now, Packet, Property, QoS, Reason, Version};
-use net::pipe::{PolledEnd, Reserve};
+use net::pipe::{BufferReserve, PolledEnd};
 use net::tls::identity::Credential;
 use node::listener::Listener;
 use node::listeners::GatewayListener;
 use node::{GatewayClient, Node};
 use platform::inbox::{Inbox, Sender, Wake, inbox};
-use protocols::session::{End, Event, Login, Request, SessionId, Sessions};
+use protocols::session::{EndReason, Event, Login, Request, SessionId, Sessions};
 
-use coalescing::{Activity, Coalescing};
-use logins::Logins;
+use coalescing::{SessionActivity, WakeupCoalescer};
+use logins::PendingLogins;
 
-/// Bytes that a shard has not read, from which on the session has no capacity; the same while memory is short.
+/// Back-pressure on a session begins when its shard has this many unread bytes. The next limit applies while memory is
+/// short.
 const UNREAD_BYTES: usize = 256 << 10;
 const UNREAD_BYTES_UNDER_PRESSURE: usize = 4 << 10;
-/// Acknowledgements need no capacity. A session ends if so many bytes wait beside a packet of the largest size.
+/// Acknowledgements ignore back-pressure, so a session ends if its unread bytes exceed this plus one packet of the largest
+/// size.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
-/// Bytes of news that one turn handles.
+/// Maximum number of bytes from the shards that one turn of the gateway's loop handles.
 const TURN_BYTES: usize = 512 << 10;
 
-/// All sessions of a gateway.
+/// All sessions of a gateway, each as an in-memory pipe to its shard.
 pub struct Pipes {
     node: Arc<Node>,
     listener: Arc<GatewayListener>,
     zone: Arc<Zone>,
     pipes: Slots<Pipe>,
-    reserve: Arc<Reserve>,
-    logins: Logins,
-    /// The starts of packets whose rest has not come.
+    reserve: Arc<BufferReserve>,
+    logins: PendingLogins,
+    /// For each session, the start of a packet whose remaining bytes have not arrived.
     partial: HashMap<SessionId, Vec<u8>>,
-    /// The numbers of sessions with news. `ready` has those that were taken from the inbox, the first at its end.
+    /// The ids of sessions that have bytes to read. `ready` has those taken from the inbox, in reverse order.
     news: Sender<u32>,
     inbox: Inbox<u32>,
     ready: Vec<u32>,
     turn_bytes: usize,
-    /// The session of the last [`News`], until it ends.
+    /// The session of the last [`SessionOutput`]; `None` once that session has ended.
     reading: Option<SessionId>,
-    coalescing: Coalescing,
+    coalescing: WakeupCoalescer,
     packet: Vec<u8>,
 }
 
 struct Pipe {
     end: PolledEnd,
-    /// PUBACKs that may still become due before the broker's Receive Maximum is reached.
+    /// The number of QoS 1 requests that may still be sent before the broker's Receive Maximum is reached.
     send_quota: i32,
-    activity: Activity,
-    /// [`UNREAD_BYTES`] were reached, and the shard has not read all since.
+    activity: SessionActivity,
+    /// True if [`UNREAD_BYTES`] was reached, and the shard has not emptied the pipe since.
     is_full: bool,
     awaits_capacity: bool,
     is_paused: bool,
@@ -80,18 +82,18 @@ impl Pipes {
         let (news, inbox) = inbox(wake);
         Pipes {
             node,
-            zone: listener.current().zone.clone(),
+            zone: listener.current_rules().zone.clone(),
             listener,
             pipes: Slots::default(),
             reserve: Arc::default(),
-            logins: Logins::default(),
+            logins: PendingLogins::default(),
             partial: HashMap::new(),
             news,
             inbox,
             ready: Vec::new(),
             turn_bytes: 0,
             reading: None,
-            coalescing: Coalescing::default(),
+            coalescing: WakeupCoalescer::default(),
             packet: Vec::new(),
         }
     }
@@ -110,53 +112,55 @@ impl Pipes {
             return Err(Reason::ServerBusy);
         }
         self.packet.clear();
-        packets::connect(login, &self.zone, &mut self.packet)?;
+        packets::encode_connect(login, &self.zone, &mut self.packet)?;
         let Login { client_id, acts_as, version, is_authenticated, .. } = *login;
         let client = GatewayClient { peer, client_id, acts_as, version, is_authenticated, credential };
-        let end = self.node.open_gateway_session(listener, client)?.polled(self.news.clone(), session.0);
+        let end = self.node.open_gateway_session(listener, client)?.into_polled(self.news.clone(), session.0);
         end.send(&self.packet);
         self.logins.begin(session, peer.ip(), self.packet.len());
-        let activity = Activity::default();
+        let activity = SessionActivity::default();
         let pipe =
             Pipe { end, send_quota: 0, activity, is_full: false, awaits_capacity: false, is_paused: false };
         self.pipes.replace(session.0 as usize, pipe);
         Ok(())
     }
 
-    /// Gives a session the buffer of a socket. Without it, a shard takes a client for a slow reader whenever this thread is late.
-    pub fn absorb_bursts(&self, session: SessionId) {
+    /// Gives a session a reserve buffer like that of a socket. Without it, the shard sees a slow reader whenever this thread
+    /// is late.
+    pub fn enable_reserve_buffer(&self, session: SessionId) {
         self.pipes[session.0 as usize].end.use_reserve(self.reserve.clone());
     }
 
-    /// Back-pressure: after its current [`News`] a session has no more, unless it ends.
+    /// Back-pressure: after its current [`SessionOutput`], a session is not read until it is resumed or ends.
     pub fn pause(&mut self, session: SessionId) {
         if let Some(pipe) = self.pipes.get_mut(session.0 as usize) {
             pipe.is_paused = true;
         }
     }
 
-    /// Returns a function by which another thread causes a turn: it reports news for a number that no session has.
+    /// Returns a function with which another thread wakes the gateway's loop. It signals a session id that is never in use.
     pub fn waker(&self) -> impl Fn() + Send + use<> {
         let news = self.news.clone();
         move || news.send(u32::MAX)
     }
 
-    /// Ends a pause.
+    /// Resumes reading from a paused session.
     pub fn resume(&mut self, session: SessionId) {
         if self.pipes.get_mut(session.0 as usize).is_some_and(|pipe| std::mem::take(&mut pipe.is_paused)) {
             self.news.send(session.0);
         }
     }
 
-    /// Returns the news of the next session in this turn. The caller takes all its events before it asks again.
-    pub fn next_news(&mut self) -> Option<News> {
+    /// Returns the output of the next session that has some in this turn. The caller must deliver all its events before the
+    /// next call.
+    pub fn next_session_output(&mut self) -> Option<SessionOutput> {
         loop {
             let session = SessionId(self.ready.pop_if(|_| self.turn_bytes < TURN_BYTES)?);
             let Some(pipe) = self.pipes.get_mut(session.0 as usize) else { continue };
             if pipe.is_paused && !pipe.end.has_ended() {
                 continue;
             }
-            self.coalescing.answer(&mut pipe.activity);
+            self.coalescing.record_answer(&mut pipe.activity);
             let (mut bytes, is_last) = pipe.end.receive();
             self.turn_bytes += bytes.len();
             if !self.partial.is_empty()
@@ -166,7 +170,7 @@ impl Pipes {
                 bytes = start;
             }
             self.reading = Some(session);
-            return Some(News { session, bytes, is_last });
+            return Some(SessionOutput { session, bytes, is_last });
         }
     }
 
@@ -182,10 +186,10 @@ impl Pipes {
         }
         self.inbox.suppress_wakes();
         self.turn_bytes = 0;
-        self.zone = self.listener.current().zone.clone();
+        self.zone = self.listener.current_rules().zone.clone();
     }
 
-    /// Returns the least time from the beginning of this turn to the next one.
+    /// Returns the minimum time from the start of this turn to the start of the next, if wake-ups are being coalesced.
     pub(crate) fn end_turn(&mut self, now: Now) -> Option<Duration> {
         self.packet.clear();
         self.packet.shrink_to(UNREAD_BYTES);
@@ -193,13 +197,13 @@ impl Pipes {
         self.coalescing.end_turn(now).filter(|_| may_pause)
     }
 
-    /// Returns true if no session has news. Later news wake the thread.
+    /// Returns true if no session has bytes to read. Bytes that arrive later wake the thread.
     pub(crate) fn may_sleep(&self) -> bool {
         self.ready.is_empty() && self.inbox.may_sleep()
     }
 
-    /// Keeps the books for a packet of the broker, and returns its event.
-    fn note<'a>(&mut self, session: SessionId, packet: Packet<'a>) -> Event<'a> {
+    /// Updates the send quota and the pending logins for a packet from the broker, and returns the packet's event.
+    fn handle_broker_packet<'a>(&mut self, session: SessionId, packet: Packet<'a>) -> Event<'a> {
         let pipe = &mut self.pipes[session.0 as usize];
         match packet {
             Packet::Connack(connack) => {
@@ -211,7 +215,7 @@ impl Pipes {
             Packet::Ack(ack) if ack.kind == AckKind::Puback => pipe.send_quota += 1,
             _ => {}
         }
-        packets::event(packet)
+        packets::to_event(packet)
     }
 
     fn remove(&mut self, session: SessionId) -> Option<Pipe> {
@@ -229,18 +233,18 @@ impl Sessions for Pipes {
 
     fn request(&mut self, session: SessionId, mut request: Request<'_>) {
         let Some(pipe) = self.pipes.get_mut(session.0 as usize) else { return };
-        self.coalescing.request(&mut pipe.activity);
+        self.coalescing.record_request(&mut pipe.activity);
         pipe.send_quota -= match request {
             Request::Publish(publish) => (publish.qos == QoS::AtLeastOnce).into(),
             Request::Authorize { .. } => 1,
             _ => 0,
         };
         if let Request::Dropped { topic, .. } = &mut request {
-            // The topic comes from another client, and must not make this one exceed its `max_packet_size`.
+            // The topic comes from another client, and must not make this client exceed its `max_packet_size`.
             *topic = &topic[..topic.floor_char_boundary(packet_bytes_max(&self.zone) / 2)];
         }
         self.packet.clear();
-        packets::request(request, &mut self.packet);
+        packets::encode_request(request, &mut self.packet);
         let unread = pipe.end.send(&self.packet);
         if unread >= UNREAD_BYTES_UNDER_PRESSURE {
             pipe.is_full |= unread >= UNREAD_BYTES || self.node.shared.memory.pressure() > Pressure::None;
@@ -257,7 +261,7 @@ impl Sessions for Pipes {
         has_capacity
     }
 
-    fn close(&mut self, session: SessionId, end: End) {
+    fn close(&mut self, session: SessionId, end: EndReason) {
         if let Some(pipe) = self.remove(session) {
             self.packet.clear();
             Control::End(end).encode(&mut self.packet);
@@ -273,16 +277,16 @@ impl AsMut<Pipes> for Pipes {
 }
 
 /// The bytes that a shard has written for one session.
-pub struct News {
+pub struct SessionOutput {
     pub session: SessionId,
     bytes: Vec<u8>,
     is_last: bool,
 }
 
-impl News {
+impl SessionOutput {
     /// Passes each event to `handle`, together with the owner of the pipes. No event follows once `handle` has closed the session.
     pub fn deliver<W: AsMut<Pipes>>(self, owner: &mut W, mut handle: impl FnMut(&mut W, Event<'_>)) {
-        let News { session, mut bytes, is_last } = self;
+        let SessionOutput { session, mut bytes, is_last } = self;
         let mut handled = 0;
         loop {
             let pipes = owner.as_mut();
@@ -293,7 +297,7 @@ impl News {
                 Ok(Some(frame)) => {
                     handled += frame.length;
                     Packet::decode(Version::V5, &frame)
-                        .map_or_else(Event::Ended, |packet| pipes.note(session, packet))
+                        .map_or_else(Event::Ended, |packet| pipes.handle_broker_packet(session, packet))
                 }
                 Ok(None) if !is_last => break,
                 _ => Event::Ended(Reason::Unspecified),

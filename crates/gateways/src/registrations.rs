@@ -8,54 +8,55 @@ use std::time::{Duration, Instant};
 
 use node::Node;
 use node::control::message::RecordCommand;
-use node::registrations::Entry;
+use node::registrations::RegistrationRecord;
 use platform::Clock;
-use protocols::lwm2m::store::{Query, Record, Store, name_in, stable_hash};
+use protocols::lwm2m::store::{Query, Record, Store, name_from_key, stable_hash};
 use serde_json::json;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 const FULL_ALARM: &str = "lwm2m_store_full";
 const MISMATCH_ALARM: &str = "lwm2m_identity_mismatch";
-/// Each change writes the whole record to all nodes.
+/// Maximum size of a record. The limit is needed because each change writes the whole record to all nodes.
 const RECORD_BYTES_MAX: usize = 256 << 10;
-/// The writes that have not ended, from which on registrations and updates wait. A write counts as its body and `WRITE_BYTES`.
+/// At this size of unfinished writes, registrations and updates have to wait. Each write counts as its body plus
+/// `WRITE_BYTES`.
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 const WRITE_BYTES: usize = 512;
-/// A disk that is so far behind gets no further registrations.
+/// No registrations are stored while more than this many bytes wait for the disk.
 const DISK_BACKLOG_MAX: usize = 64 << 20;
-/// A device waits no longer for a disk that hangs. The other nodes have its record.
+/// Maximum time that a device waits for a disk that hangs. The other nodes have the device's record anyway.
 const DISK_WAIT: Duration = Duration::from_secs(5);
-/// A new record ends the alarm if none has been refused for this time.
+/// The store-full alarm ends with the next new record, if no record has been refused for this time.
 const FULL_ALARM_MIN: Duration = Duration::from_secs(60);
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// The store of a running gateway.
-pub struct ClusterStore {
+/// The [`Store`] of a running LwM2M gateway, kept in the replicated records of the cluster.
+pub struct ClusterRegistrationStore {
     node: Arc<Node>,
     bytes_max: usize,
-    writes: VecDeque<Write>,
-    /// The latest version of each record that is being written, and the number of its writes.
+    writes: VecDeque<QueuedWrite>,
+    /// The latest version of each record that is being written, and the number of its unfinished writes.
     unwritten: HashMap<String, (Option<Record>, usize)>,
     unwritten_bytes: usize,
-    /// The earliest time of the next report about a record that is not stored.
+    /// The earliest time for the next alarm or warning about a record that could not be stored.
     report_at: Instant,
     /// The last time at which the store was full, while its alarm is active.
     full_at: Option<Instant>,
 }
 
-/// A write that has not ended. It is `None` if there was nothing to do.
-type Write = Option<Unfinished>;
+/// An entry in the queue of unfinished writes; `None` if there was nothing to write.
+type QueuedWrite = Option<UnfinishedWrite>;
 
-struct Unfinished {
+struct UnfinishedWrite {
     key: String,
     bytes: usize,
     done: oneshot::Receiver<bool>,
     deadline: Instant,
 }
 
-impl ClusterStore {
-    pub fn new(node: Arc<Node>, bytes_max: usize) -> ClusterStore {
-        ClusterStore {
+impl ClusterRegistrationStore {
+    pub fn new(node: Arc<Node>, bytes_max: usize) -> ClusterRegistrationStore {
+        ClusterRegistrationStore {
             node,
             bytes_max,
             writes: VecDeque::new(),
@@ -66,7 +67,7 @@ impl ClusterStore {
         }
     }
 
-    /// Returns the length of the body that a key has now.
+    /// Returns the length of the current record body for a key, including unfinished writes.
     fn stored_bytes(&self, key: &str) -> Option<usize> {
         match self.unwritten.get(key) {
             Some((record, _)) => record.as_ref().map(|record| record.body.len()),
@@ -74,10 +75,10 @@ impl ClusterStore {
         }
     }
 
-    /// Returns whether a record may be written, and reports it if not.
-    fn admits(&mut self, record: &Record, old_bytes: Option<usize>) -> bool {
+    /// Returns whether a record fits the size limits. If not, raises an alarm or logs a warning.
+    fn check_size_limits(&mut self, record: &Record, old_bytes: Option<usize>) -> bool {
         let (bytes, shared) = (record.body.len(), &self.node.shared);
-        let total = shared.registrations.read().bytes() + self.unwritten_bytes + bytes;
+        let total = shared.registrations.read().memory_bytes() + self.unwritten_bytes + bytes;
         let fits = match old_bytes {
             Some(old) => bytes <= old || total <= self.bytes_max + old,
             // The last eighth of the store is for records that grow.
@@ -87,7 +88,7 @@ impl ClusterStore {
         if is_full {
             self.full_at = Some(Instant::now());
         } else if old_bytes.is_none() && self.full_at.take_if(|at| at.elapsed() >= FULL_ALARM_MIN).is_some() {
-            self.node.control.deactivate(FULL_ALARM);
+            self.node.control.deactivate_alarm(FULL_ALARM);
         }
         if !is_full && bytes <= RECORD_BYTES_MAX {
             return true;
@@ -96,10 +97,14 @@ impl ClusterStore {
             self.report_at = Instant::now() + REPORT_PAUSE;
             if is_full {
                 let message = "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
-                self.node.control.activate(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
+                self.node.control.activate_alarm(
+                    FULL_ALARM,
+                    json!({ "limit": self.bytes_max }),
+                    message.into(),
+                );
             } else {
                 tracing::warn!(
-                    endpoint = name_in(&record.key),
+                    endpoint = name_from_key(&record.key),
                     bytes,
                     "an LwM2M registration is too large to be stored"
                 );
@@ -109,18 +114,18 @@ impl ClusterStore {
     }
 }
 
-impl Store for ClusterStore {
+impl Store for ClusterRegistrationStore {
     fn home(&self) -> u64 {
         stable_hash(self.node.name.as_bytes())
     }
 
     fn find(&self, query: Query<'_>) -> Vec<Record> {
         let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
-        let record = |(key, written, entry): (&str, u64, Entry<'_>)| {
+        let record = |(key, written, entry): (&str, u64, RegistrationRecord<'_>)| {
             if let Some((latest, _)) = self.unwritten.get(key) {
                 return latest.clone();
             }
-            let Entry { expires_at, home, address, body } = entry;
+            let RegistrationRecord { expires_at, home, address, body } = entry;
             let left_ms = expires_at.checked_sub(now)?;
             Some(Record { key: key.into(), left_ms, home, address, written, body: body.into() })
         };
@@ -131,18 +136,19 @@ impl Store for ClusterStore {
                 None => Vec::from_iter(all.find(key).and_then(record)),
             },
             Query::Prefix(prefix) => all.with_prefix(prefix.as_bytes()).filter_map(record).collect(),
-            Query::Address(address) => all.at(address).filter_map(record).collect(),
+            Query::Address(address) => all.with_address_hash(address).filter_map(record).collect(),
         }
     }
 
     fn write(&mut self, key: String, record: Option<Record>) {
         let old_bytes = self.stored_bytes(&key);
-        let record = record.filter(|record| self.bytes_max > 0 && self.admits(record, old_bytes));
+        let record = record.filter(|record| self.bytes_max > 0 && self.check_size_limits(record, old_bytes));
         if record.is_none() && old_bytes.is_none() {
             return self.writes.push_back(None);
         }
         let value = record.as_ref().map(|&Record { left_ms, home, address, ref body, .. }| {
-            Entry { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }.encode()
+            RegistrationRecord { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }
+                .encode()
         });
         let bytes = WRITE_BYTES + value.as_ref().map_or(0, Vec::len);
         let done = self.node.control.ask(|reply| RecordCommand::WriteRegistration {
@@ -153,17 +159,22 @@ impl Store for ClusterStore {
         let (latest, count) = self.unwritten.entry(key.clone()).or_default();
         (*latest, *count) = (record.map(|record| Record { written: u64::MAX, ..record }), *count + 1);
         self.unwritten_bytes += bytes;
-        self.writes.push_back(Some(Unfinished { key, bytes, done, deadline: Instant::now() + DISK_WAIT }));
+        self.writes.push_back(Some(UnfinishedWrite {
+            key,
+            bytes,
+            done,
+            deadline: Instant::now() + DISK_WAIT,
+        }));
     }
 
     fn poll_written(&mut self) -> bool {
-        let has_ended = |write: &mut Write| {
+        let has_ended = |write: &mut QueuedWrite| {
             write.as_mut().is_none_or(|it| {
                 it.done.try_recv() != Err(TryRecvError::Empty) || it.deadline <= Instant::now()
             })
         };
         let Some(write) = self.writes.pop_front_if(has_ended) else { return false };
-        if let Some(Unfinished { key, bytes, .. }) = write {
+        if let Some(UnfinishedWrite { key, bytes, .. }) = write {
             self.unwritten_bytes -= bytes;
             if let Some((latest, count @ 2..)) = self.unwritten.remove(&key) {
                 self.unwritten.insert(key, (latest, count - 1));
@@ -185,7 +196,7 @@ impl Store for ClusterStore {
         let message = format!(
             "The LwM2M device {endpoint} has registered with the DTLS identity {identity}. Set lwm2m.check_identity to on or off"
         );
-        self.node.control.activate(
+        self.node.control.activate_alarm(
             MISMATCH_ALARM,
             json!({ "endpoint": endpoint, "identity": identity }),
             message,
@@ -193,11 +204,11 @@ impl Store for ClusterStore {
     }
 }
 
-impl Drop for ClusterStore {
+impl Drop for ClusterRegistrationStore {
     /// The next run of the gateway may have other settings, and raises the alarms again.
     fn drop(&mut self) {
         for alarm in [FULL_ALARM, MISMATCH_ALARM] {
-            self.node.control.deactivate(alarm);
+            self.node.control.deactivate_alarm(alarm);
         }
     }
 }

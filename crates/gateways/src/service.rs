@@ -14,19 +14,20 @@ use protocols::{coap, lwm2m, sn};
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::JoinSet;
 
-use crate::registrations::restorer::{Restorer, set_serving};
-use crate::thread::Running;
-use crate::topic_ids::{ClusterStore, member_changes};
+use crate::registrations::restorer::{RegistrationRestorer, set_serving};
+use crate::thread::GatewayHandle;
+use crate::topic_ids::{ClusterTopicStore, member_changes};
 use crate::{object_files, registrations, tcp, udp};
 
-/// The longest time for which the start of the LwM2M gateway waits for its stored devices. The others follow in the background.
+/// Maximum time that the start of the LwM2M gateway waits for stored devices to be restored. The rest follows in the
+/// background.
 const RESTORE_WAIT: Duration = Duration::from_secs(2);
 
 /// The gateways of a node.
 pub struct Gateways {
     node: Arc<Node>,
     member_changes: watch::Receiver<()>,
-    running: Mutex<BTreeMap<Kind, Gateway>>,
+    running: Mutex<BTreeMap<Kind, RunningGateway>>,
 }
 
 impl Gateways {
@@ -35,12 +36,13 @@ impl Gateways {
         Arc::new(Gateways { member_changes: member_changes(&node), node, running: Mutex::default() })
     }
 
-    /// Starts, restarts and stops gateways until they match the settings and the open ports. The others keep their clients.
+    /// Starts, restarts and stops gateways until they match the settings and the open ports. Unchanged gateways keep their
+    /// clients.
     pub async fn apply(&self) {
         let mut running = self.running.lock().await;
-        // All stop before any starts, as one may get the port of another.
+        // Stop all outdated gateways before starting any, because a gateway may get the port of another.
         for kind in Kind::ALL {
-            let wanted = self.setup(kind).await;
+            let wanted = self.wanted_setup(kind).await;
             if running.get(&kind).map(|gateway| &gateway.setup) != wanted.as_ref()
                 && let Some(outdated) = running.remove(&kind)
             {
@@ -50,11 +52,11 @@ impl Gateways {
         let (listeners, control) = (&self.node.listeners, &self.node.control);
         listeners.bind_gateways(control);
         for kind in Kind::ALL {
-            let Some(setup) = self.setup(kind).await.filter(|_| !running.contains_key(&kind)) else {
+            let Some(setup) = self.wanted_setup(kind).await.filter(|_| !running.contains_key(&kind)) else {
                 continue;
             };
             match self.start(kind, &setup).await {
-                Ok(thread) => drop(running.insert(kind, Gateway { setup, thread })),
+                Ok(thread) => drop(running.insert(kind, RunningGateway { setup, thread })),
                 Err(error) => {
                     listeners.fail_gateway(kind, &format!("its gateway cannot start: {error}"), control)
                 }
@@ -65,10 +67,11 @@ impl Gateways {
         }
     }
 
-    /// The same, but this gateway also restarts if its object files have changed.
+    /// Like [`Gateways::apply`], but the gateway `kind` also restarts if its LwM2M object files have changed.
     pub async fn reload(&self, kind: Kind) {
         let mut running = self.running.lock().await;
-        if let Some(Gateway { setup, thread: Thread::Lwm2m(_, objects, _) }) = running.get(&kind)
+        if let Some(RunningGateway { setup, thread: GatewayThread::Lwm2m(_, objects, _) }) =
+            running.get(&kind)
             && let Options::Lwm2m(options) = &setup.options
             && read_objects(options).await.is_ok_and(|read| read != *objects)
             && let Some(outdated) = running.remove(&kind)
@@ -79,18 +82,18 @@ impl Gateways {
         self.apply().await;
     }
 
-    /// Serves the ports that open later, for as long as it is polled.
-    pub async fn keep_up(self: Arc<Self>) {
+    /// Applies each change of the listeners, so that ports that open later are served. Runs until the future is dropped.
+    pub async fn follow_listener_changes(self: Arc<Self>) {
         loop {
-            self.node.listeners.changed().await;
+            self.node.listeners.wait_for_change().await;
             self.apply().await;
         }
     }
 
     /// Returns the LwM2M gateway, if it runs.
-    pub async fn lwm2m(&self) -> Option<Arc<Running<lwm2m::Gateway>>> {
+    pub async fn lwm2m(&self) -> Option<Arc<GatewayHandle<lwm2m::Gateway>>> {
         match &self.running.lock().await.get(&Kind::Lwm2m)?.thread {
-            Thread::Lwm2m(thread, ..) => Some(thread.clone()),
+            GatewayThread::Lwm2m(thread, ..) => Some(thread.clone()),
             _ => None,
         }
     }
@@ -103,59 +106,65 @@ impl Gateways {
         }
     }
 
-    /// Returns `None` if the gateway must not run.
-    async fn setup(&self, kind: Kind) -> Option<Setup> {
-        let ports = self.node.listeners.of_gateway(kind).await;
+    /// Returns the options and ports with which a gateway should run; `None` if it must not run.
+    async fn wanted_setup(&self, kind: Kind) -> Option<GatewaySetup> {
+        let ports = self.node.listeners.open_ports_of_gateway(kind).await;
         let options = self.node.settings().gateways.iter().find(|it| it.kind == kind)?.options.clone();
-        (!ports.is_empty()).then_some(Setup { options, ports })
+        (!ports.is_empty()).then_some(GatewaySetup { options, ports })
     }
 
-    async fn start(&self, kind: Kind, Setup { options, ports }: &Setup) -> io::Result<Thread> {
-        let (name, node) = (kind.word(), self.node.clone());
+    async fn start(
+        &self,
+        kind: Kind,
+        GatewaySetup { options, ports }: &GatewaySetup,
+    ) -> io::Result<GatewayThread> {
+        let (name, node) = (kind.listener_prefix(), self.node.clone());
         let (seed, now) = (Seed(platform::random::bytes()), node.shared.clock.now());
         let sockets =
             || ports.iter().map(|port| Ok((port.clone(), port.socket()?.into()))).collect::<io::Result<_>>();
         Ok(match options.clone() {
             Options::Sn(options) => {
                 let store =
-                    ClusterStore::start(node.clone(), self.member_changes.clone(), options.idle_timeout)
+                    ClusterTopicStore::start(node.clone(), self.member_changes.clone(), options.idle_timeout)
                         .await;
                 let machine = sn::Gateway::new(options, seed, now).with_store(Box::new(store));
-                Thread::Sn(udp::start(name, node, sockets()?, machine)?)
+                GatewayThread::Sn(udp::start(name, node, sockets()?, machine)?)
             }
-            Options::Coap(_) => Thread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?),
+            Options::Coap(_) => {
+                GatewayThread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?)
+            }
             Options::Lwm2m(options) => {
                 let objects = read_objects(&options).await?;
                 let bytes_max = options.max_stored_bytes;
-                let store = Box::new(registrations::ClusterStore::new(node.clone(), bytes_max));
+                let store = Box::new(registrations::ClusterRegistrationStore::new(node.clone(), bytes_max));
                 let machine = lwm2m::Gateway::new(options, objects.clone(), seed, now).with_store(store);
                 let gateway = Arc::new(udp::start(name, node.clone(), sockets()?, machine)?);
                 let (restorer, mut task) =
-                    (Restorer { node, gateway: gateway.clone(), bytes_max }, JoinSet::new());
+                    (RegistrationRestorer { node, gateway: gateway.clone(), bytes_max }, JoinSet::new());
                 let (first_pass, has_passed) = oneshot::channel();
                 task.spawn(restorer.run(self.member_changes.clone(), first_pass));
                 let _ = tokio::time::timeout(RESTORE_WAIT, has_passed).await;
-                Thread::Lwm2m(gateway, objects, task)
+                GatewayThread::Lwm2m(gateway, objects, task)
             }
-            Options::Stomp(options) => Thread::Stomp(tcp::start(name, node, ports, options)?),
+            Options::Stomp(options) => GatewayThread::Stomp(tcp::start(name, node, ports, options)?),
         })
     }
 }
 
-/// A gateway that runs.
-struct Gateway {
-    setup: Setup,
-    thread: Thread,
+/// A running gateway, with the setup that it was started with.
+struct RunningGateway {
+    setup: GatewaySetup,
+    thread: GatewayThread,
 }
 
-impl Gateway {
-    /// Ends its sessions, and releases its ports.
+impl RunningGateway {
+    /// Ends the gateway's sessions, and releases its ports.
     async fn stop(self) {
         match self.thread {
-            Thread::Sn(thread) => thread.stop().await,
-            Thread::Stomp(thread) => thread.stop().await,
-            Thread::Coap(thread) => thread.stop().await,
-            Thread::Lwm2m(thread, _, restorer) => {
+            GatewayThread::Sn(thread) => thread.stop().await,
+            GatewayThread::Stomp(thread) => thread.stop().await,
+            GatewayThread::Coap(thread) => thread.stop().await,
+            GatewayThread::Lwm2m(thread, _, restorer) => {
                 drop(restorer);
                 thread.stop().await;
             }
@@ -163,29 +172,29 @@ impl Gateway {
     }
 }
 
-/// The inputs of a gateway that cannot change while it runs. Zone, limits and TLS can.
-struct Setup {
+/// The settings of a gateway that cannot change while it runs. Zone, limits and TLS are not among them.
+struct GatewaySetup {
     options: Options,
-    /// Never empty.
+    /// The listeners of the gateway. There is at least one.
     ports: Vec<Arc<GatewayListener>>,
 }
 
-impl PartialEq for Setup {
-    fn eq(&self, other: &Setup) -> bool {
+impl PartialEq for GatewaySetup {
+    fn eq(&self, other: &GatewaySetup) -> bool {
         self.options == other.options
             && self.ports.iter().map(Arc::as_ptr).eq(other.ports.iter().map(Arc::as_ptr))
     }
 }
 
-enum Thread {
-    Sn(Running<sn::Gateway>),
-    Stomp(Running<()>),
-    Coap(Running<coap::Gateway>),
-    Lwm2m(Arc<Running<lwm2m::Gateway>>, Arc<Objects>, JoinSet<()>),
+enum GatewayThread {
+    Sn(GatewayHandle<sn::Gateway>),
+    Stomp(GatewayHandle<()>),
+    Coap(GatewayHandle<coap::Gateway>),
+    Lwm2m(Arc<GatewayHandle<lwm2m::Gateway>>, Arc<Objects>, JoinSet<()>),
 }
 
-/// A slow disk must not block the control thread.
+/// Reads the LwM2M object files on a blocking thread, because a slow disk must not block the control thread.
 async fn read_objects(options: &config::gateways::Lwm2m) -> io::Result<Arc<Objects>> {
     let dir = options.xml_dir.clone();
-    Ok(tokio::task::spawn_blocking(move || Arc::new(object_files::read(&dir))).await?)
+    Ok(tokio::task::spawn_blocking(move || Arc::new(object_files::load_objects(&dir))).await?)
 }

@@ -1,10 +1,11 @@
-//! The driver of STOMP: its listening sockets, and a machine for each connection.
+//! The TCP driver of STOMP: its listening sockets, and a state machine for each connection.
 //!
-//! Only a session counts towards the listener's `max_connections`. The other connections are strangers, and give way to new ones.
+//! Only sessions count towards the listener's `max_connections`. Unauthenticated connections are evicted to make room for
+//! new ones.
 
 mod client;
 mod handshakes;
-mod strangers;
+mod unverified;
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,26 +19,26 @@ use net::listen::ListenSocket;
 use net::socket::Socket;
 use node::Node;
 use node::listeners::GatewayListener;
-use protocols::session::{End, Event, SessionId, Sessions};
+use protocols::session::{EndReason, Event, SessionId, Sessions};
 use protocols::stomp::Connection;
 use protocols::timers::Timers;
 use slab::Slab;
 
 use crate::pipes::Pipes;
-use crate::thread::{self, Driver, Running, WAKE};
-use client::{Client, Origin};
-use handshakes::{Handshake, Handshakes};
-use strangers::Strangers;
+use crate::thread::{self, Driver, GatewayHandle, WAKE};
+use client::{Client, ConnectionOrigin};
+use handshakes::{HandshakeJob, HandshakeThread};
+use unverified::UnverifiedClients;
 
 const ACCEPTS_PER_TURN: usize = 64;
 /// Milliseconds until the next attempt if no connection can be accepted.
 const ACCEPT_PAUSE_MS: u64 = 20;
-/// Input of one read, and of one turn.
+/// Maximum number of bytes for one read. `TURN_BYTES` limits all reads in one turn of the loop.
 const READ_BYTES: usize = 32 << 10;
 const TURN_BYTES: usize = 256 << 10;
-/// There may be as many strangers as sessions, within these bounds.
-const STRANGERS_MAX: (u64, u64) = (512, 8_192);
-/// Memory of all machines, above which the largest connection ends.
+/// The limit on unauthenticated connections is the listener's `max_connections`, clamped to this range.
+const UNVERIFIED_MAX: (u64, u64) = (512, 8_192);
+/// Maximum memory of all connections together. Above it, the largest connection is closed.
 const BYTES_MAX: usize = 512 << 20;
 /// Milliseconds between two warnings of one kind.
 const WARNING_MS: u64 = 60_000;
@@ -48,70 +49,70 @@ pub fn start(
     node: Arc<Node>,
     listeners: &[Arc<GatewayListener>],
     settings: Arc<Stomp>,
-) -> io::Result<Running<()>> {
+) -> io::Result<GatewayHandle<()>> {
     let first = listeners.first().ok_or_else(|| io::Error::other("a gateway needs a listener"))?;
     thread::start(name, node.clone(), first.clone(), |registry, pipes| {
         let mut ports = Vec::new();
         for listener in listeners {
             let (mut socket, token) =
                 (ListenSocket::Tcp(listener.socket()?.into()), Token(WAKE.0 - 1 - ports.len()));
-            listener.current().set_options(&socket);
+            listener.current_rules().set_socket_options(&socket);
             registry.register(&mut socket, token, Interest::READABLE)?;
-            ports.push(Port { listener: listener.clone(), socket, token, accept_at: Some(Now(0)) });
+            ports.push(ListeningPort { listener: listener.clone(), socket, token, accept_at: Some(Now(0)) });
         }
-        let has_tls = listeners.iter().any(|listener| listener.current().tls.is_some());
-        Ok(Tcp {
-            handshakes: has_tls.then(|| Handshakes::start(pipes.waker())).transpose()?,
+        let has_tls = listeners.iter().any(|listener| listener.current_rules().tls.is_some());
+        Ok(TcpDriver {
+            handshakes: has_tls.then(|| HandshakeThread::start(pipes.waker())).transpose()?,
             node,
             pipes,
             ports,
             settings,
             accepted: 0,
             clients: Slab::new(),
-            strangers: Strangers::default(),
+            unverified: UnverifiedClients::default(),
             ready: VecDeque::new(),
             timers: Timers::default(),
             buffer: vec![0; READ_BYTES],
             bytes: 0,
-            warnings: Warnings::default(),
+            warnings: NextWarningTimes::default(),
             nothing: (),
         })
     })
 }
 
-struct Tcp {
+struct TcpDriver {
     node: Arc<Node>,
     pipes: Pipes,
-    ports: Vec<Port>,
+    ports: Vec<ListeningPort>,
     settings: Arc<Stomp>,
     accepted: u64,
-    /// The key of a client is also its token, its timer and the number of its session.
+    /// The key of a client is also its poll token, its timer key and its session id.
     clients: Slab<Client>,
-    strangers: Strangers,
-    handshakes: Option<Handshakes>,
-    /// Clients that can get further without another event.
+    unverified: UnverifiedClients,
+    handshakes: Option<HandshakeThread>,
+    /// Clients that can make progress without another socket event.
     ready: VecDeque<usize>,
     timers: Timers,
     buffer: Vec<u8>,
     /// The sum of [`Client::counted_bytes`].
     bytes: usize,
-    warnings: Warnings,
-    /// Other threads have no queries for this gateway.
+    warnings: NextWarningTimes,
+    /// A placeholder for [`Driver::Machine`]: other threads have no queries for this gateway.
     nothing: (),
 }
 
 /// A listener with its socket.
-struct Port {
+struct ListeningPort {
     listener: Arc<GatewayListener>,
     socket: ListenSocket,
     token: Token,
-    /// Set while connections may wait that no event announces.
+    /// The time of the next accept, while connections may be waiting for which no further event will come.
     accept_at: Option<Now>,
 }
 
 /// The earliest time for the next warning of each kind.
 #[derive(Default)]
-struct Warnings {
+struct NextWarningTimes {
     accept: Now,
     acknowledgements: Now,
     memory: Now,
@@ -125,13 +126,13 @@ fn may_warn(earliest: &mut Now, now: Now) -> bool {
     is_due
 }
 
-impl Tcp {
+impl TcpDriver {
     fn accept(&mut self, port: usize, registry: &Registry, now: Now) {
         for _ in 0..ACCEPTS_PER_TURN {
             if self.ports[port].accept_at.is_none_or(|at| now < at) {
                 return;
             }
-            if self.handshakes.as_ref().is_some_and(Handshakes::is_full) {
+            if self.handshakes.as_ref().is_some_and(HandshakeThread::is_full) {
                 self.ports[port].accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
                 return;
             }
@@ -142,10 +143,10 @@ impl Tcp {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if may_warn(&mut self.warnings.accept, now) {
-                        tracing::warn!(listener = %self.ports[port].listener.current().id, %error, "cannot accept clients, trying again");
+                        tracing::warn!(listener = %self.ports[port].listener.current_rules().id, %error, "cannot accept clients, trying again");
                     }
-                    // Probably no descriptor is left.
-                    self.evict_stranger();
+                    // The process has probably run out of file descriptors, so free one.
+                    self.evict_unverified_client();
                     self.ports[port].accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
                 }
             }
@@ -161,26 +162,28 @@ impl Tcp {
         now: Now,
     ) -> io::Result<()> {
         let listener = self.ports[port].listener.clone();
-        let rules = listener.current();
-        if !rules.allows(peer.ip()) {
+        let rules = listener.current_rules();
+        if !rules.allows_address(peer.ip()) {
             return Ok(());
         }
-        while self.strangers.count() as u64 >= rules.connections_max.clamp(STRANGERS_MAX.0, STRANGERS_MAX.1) {
-            self.evict_stranger();
+        while self.unverified.count() as u64
+            >= rules.connections_max.clamp(UNVERIFIED_MAX.0, UNVERIFIED_MAX.1)
+        {
+            self.evict_unverified_client();
         }
         let key = self.clients.vacant_key();
         registry.register(&mut socket, Token(key), Interest::READABLE | Interest::WRITABLE)?;
         self.accepted += 1;
         let machine = Connection::new(SessionId(key as u32), self.settings.clone(), now);
-        let origin = Origin { peer, serial: self.accepted, listener };
+        let origin = ConnectionOrigin { peer, serial: self.accepted, listener };
         let handshake_ends_at = now.plus(rules.handshake_timeout.as_millis() as u64);
-        self.clients.insert(Client::new(origin, rules.stream(socket)?, machine, handshake_ends_at));
-        self.serve(key, now);
+        self.clients.insert(Client::new(origin, rules.create_stream(socket)?, machine, handshake_ends_at));
+        self.serve_client(key, now);
         Ok(())
     }
 
-    fn evict_stranger(&mut self) {
-        if let Some(key) = self.strangers.first_to_go() {
+    fn evict_unverified_client(&mut self) {
+        if let Some(key) = self.unverified.next_to_evict() {
             self.remove(key);
         }
     }
@@ -188,9 +191,9 @@ impl Tcp {
     fn remove(&mut self, key: usize) {
         let Client { origin, counted_bytes, .. } = self.clients.remove(key);
         self.bytes -= counted_bytes;
-        self.strangers.remove(origin.peer.ip(), origin.serial);
+        self.unverified.remove(origin.peer.ip(), origin.serial);
         self.timers.cancel(key as u32);
-        self.pipes.close(SessionId(key as u32), End::Lost);
+        self.pipes.close(SessionId(key as u32), EndReason::Lost);
     }
 
     fn enqueue(&mut self, key: usize) {
@@ -199,34 +202,35 @@ impl Tcp {
         }
     }
 
-    /// Reads from a client once, or passes it on for a step of its handshake. Returns the bytes that were read.
-    fn serve(&mut self, key: usize, now: Now) -> usize {
+    /// Reads from a client once, or passes its stream to the TLS handshake thread. Returns the number of bytes read.
+    fn serve_client(&mut self, key: usize, now: Now) -> usize {
         let Some(client) = self.clients.get_mut(key) else { return 0 };
         client.is_queued = false;
         if let Some(handshakes) = &mut self.handshakes
-            && let Some(stream) = client.lend_stream()
+            && let Some(stream) = client.take_stream_for_handshake()
         {
-            handshakes.send(Handshake { key, serial: client.origin.serial, stream });
+            handshakes.send(HandshakeJob { key, serial: client.origin.serial, stream });
         }
         let count = client.read(&mut self.buffer, &mut self.pipes, now);
-        self.advance(key, now);
+        self.advance_client(key, now);
         count
     }
 
-    /// Runs the machine of a client, writes its output, and brings the tables up to date.
-    fn advance(&mut self, key: usize, now: Now) {
+    /// Runs the state machine of a client, writes its output, and updates the timers, the eviction table and the memory
+    /// total.
+    fn advance_client(&mut self, key: usize, now: Now) {
         let client = &mut self.clients[key];
         if !client.advance(SessionId(key as u32), &mut self.pipes, now) {
             self.node.shared.gateway_traffic.lock().tls_failures += u64::from(client.is_handshaking());
             return self.remove(key);
         }
-        let (Origin { peer, serial, .. }, machine) = (&client.origin, &client.machine);
-        match (std::mem::replace(&mut client.is_stranger, !machine.has_session()), client.is_stranger) {
-            (false, true) => self.strangers.insert(peer.ip(), *serial, key),
-            (true, false) => self.strangers.remove(peer.ip(), *serial),
+        let (ConnectionOrigin { peer, serial, .. }, machine) = (&client.origin, &client.machine);
+        match (std::mem::replace(&mut client.is_unverified, !machine.has_session()), client.is_unverified) {
+            (false, true) => self.unverified.insert(peer.ip(), *serial, key),
+            (true, false) => self.unverified.remove(peer.ip(), *serial),
             _ => {}
         }
-        if let Some(clientid) = machine.lacks_acknowledgements()
+        if let Some(clientid) = machine.client_id_if_auto_acked()
             && !client.is_reported
             && may_warn(&mut self.warnings.acknowledgements, now)
         {
@@ -244,7 +248,7 @@ impl Tcp {
     }
 
     fn limit_memory(&mut self, now: Now) {
-        let rank = |client: &Client| (client.is_stranger && client.counted_bytes > 0, client.counted_bytes);
+        let rank = |client: &Client| (client.is_unverified && client.counted_bytes > 0, client.counted_bytes);
         while self.bytes > BYTES_MAX
             && let Some((key, client)) = self.clients.iter().max_by_key(|(_, client)| rank(client))
         {
@@ -256,9 +260,9 @@ impl Tcp {
         }
     }
 
-    fn take_back_handshakes(&mut self) {
-        while let Some((Handshake { key, serial, stream }, outcome)) =
-            self.handshakes.as_mut().and_then(Handshakes::receive)
+    fn collect_handshake_results(&mut self) {
+        while let Some((HandshakeJob { key, serial, stream }, outcome)) =
+            self.handshakes.as_mut().and_then(HandshakeThread::receive)
         {
             let Some(client) = self.clients.get_mut(key).filter(|client| client.origin.serial == serial)
             else {
@@ -268,12 +272,12 @@ impl Tcp {
                 Ok(false) => self.remove(key),
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     self.node.shared.gateway_traffic.lock().tls_failures += 1;
-                    tracing::warn!(peer = %client.origin.peer, listener = client.origin.listener.current().id.as_str(), %error, "a TLS handshake failed");
+                    tracing::warn!(peer = %client.origin.peer, listener = client.origin.listener.current_rules().id.as_str(), %error, "a TLS handshake failed");
                     self.remove(key);
                 }
                 Ok(true) | Err(_) => {
                     self.node.shared.gateway_traffic.lock().tls_handshakes += u64::from(outcome.is_ok());
-                    client.take_back(stream);
+                    client.return_stream(stream);
                     self.enqueue(key);
                 }
             }
@@ -281,7 +285,7 @@ impl Tcp {
     }
 }
 
-impl Driver for Tcp {
+impl Driver for TcpDriver {
     type Machine = ();
 
     fn machine(&mut self) -> &mut () {
@@ -292,20 +296,20 @@ impl Driver for Tcp {
         &mut self.pipes
     }
 
-    fn turn(&mut self, events: &Events, registry: &Registry, now: Now) -> bool {
+    fn run_turn(&mut self, events: &Events, registry: &Registry, now: Now) -> bool {
         for event in events {
             if let Some(client) = self.clients.get_mut(event.token().0) {
-                client.note(event);
+                client.update_readiness(event);
                 self.enqueue(event.token().0);
             } else if let Some(port) = self.ports.iter_mut().find(|port| port.token == event.token()) {
                 port.accept_at.get_or_insert(now);
             }
         }
-        self.take_back_handshakes();
-        while let Some(news) = self.pipes.next_news() {
+        self.collect_handshake_results();
+        while let Some(news) = self.pipes.next_session_output() {
             let key = news.session.0 as usize;
             news.deliver(&mut self.pipes, |pipes, event| self.clients[key].machine.handle(event, now, pipes));
-            self.advance(key, now);
+            self.advance_client(key, now);
         }
         while let Some(key) = self.timers.pop(now) {
             self.enqueue(key as usize);
@@ -316,7 +320,7 @@ impl Driver for Tcp {
             && let Some(key) = self.ready.pop_front()
         {
             waiting -= 1;
-            bytes += self.serve(key, now);
+            bytes += self.serve_client(key, now);
         }
         (0..self.ports.len()).for_each(|port| self.accept(port, registry, now));
         !self.ready.is_empty()
@@ -329,7 +333,7 @@ impl Driver for Tcp {
     fn stop(&mut self, now: Now) {
         for (key, client) in &mut self.clients {
             let session = SessionId(key as u32);
-            self.pipes.close(session, End::Shutdown);
+            self.pipes.close(session, EndReason::Shutdown);
             client.machine.handle(Event::Ended(Reason::ServerShuttingDown), now, &mut self.pipes);
             client.advance(session, &mut self.pipes, now);
         }

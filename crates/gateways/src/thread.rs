@@ -1,4 +1,4 @@
-//! The thread of a gateway: wait, run a turn of its driver, wake the shards once.
+//! The thread of a gateway. Its loop waits for events, runs one turn of the driver, and then wakes the shards once.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,7 +9,7 @@ use mio::{Events, Poll, Registry, Token, Waker};
 use mqtt::Now;
 use node::Node;
 use platform::allocator::{RELEASE_EVERY, release_free_memory};
-use platform::inbox::{Inbox, Sender, inbox, wake_once};
+use platform::inbox::{Inbox, Sender, defer_wake_ups, inbox};
 use tokio::sync::{oneshot, watch};
 
 use crate::pipes::Pipes;
@@ -17,17 +17,18 @@ use crate::pipes::Pipes;
 /// The token of wake-ups, which a driver ignores.
 pub const WAKE: Token = Token(usize::MAX);
 
-/// The sockets of a gateway, and the machine between them and the sessions.
+/// The sockets of a gateway, and the state machine between those sockets and the broker sessions.
 pub trait Driver: Send + 'static {
-    /// The state that other threads can ask about.
+    /// The state that other threads can query.
     type Machine;
 
     fn machine(&mut self) -> &mut Self::Machine;
 
     fn pipes(&mut self) -> &mut Pipes;
 
-    /// Handles a limited amount of input, the news of the sessions and the timers, and writes. Returns whether more input waits.
-    fn turn(&mut self, events: &Events, registry: &Registry, now: Now) -> bool;
+    /// Handles a limited amount of input, the broker's events and the timers, and writes. Returns whether more input is
+    /// waiting.
+    fn run_turn(&mut self, events: &Events, registry: &Registry, now: Now) -> bool;
 
     /// The time of the next turn if nothing happens.
     fn wake_at(&self) -> Option<Now>;
@@ -41,15 +42,15 @@ enum Command<M> {
     Stop,
 }
 
-/// A gateway that runs. It stops when this is dropped.
-pub struct Running<M> {
+/// The handle of a running gateway thread. The gateway stops when the handle is dropped.
+pub struct GatewayHandle<M> {
     commands: Sender<Command<M>>,
-    /// The thread drops the receiver after its sockets.
+    /// Signals the end of the thread, which drops the receiver after it has closed its sockets.
     alive: watch::Sender<()>,
 }
 
-impl<M> Running<M> {
-    /// Runs a query on the thread of the gateway; `None` if that has stopped.
+impl<M> GatewayHandle<M> {
+    /// Runs a query on the thread of the gateway; `None` if the thread has stopped.
     pub async fn ask<T: Send + 'static>(
         &self,
         query: impl FnOnce(&mut M) -> T + Send + 'static,
@@ -69,19 +70,20 @@ impl<M> Running<M> {
     }
 }
 
-impl<M> Drop for Running<M> {
+impl<M> Drop for GatewayHandle<M> {
     fn drop(&mut self) {
         self.commands.send(Command::Stop);
     }
 }
 
-/// Starts the thread for the driver that `prepare` makes. `listener` is any of the gateway, as all have the same zone.
+/// Starts the thread for the driver that `prepare` creates. `listener` may be any listener of the gateway, as all have the
+/// same zone.
 pub fn start<D: Driver>(
     name: &str,
     node: Arc<Node>,
     listener: Arc<node::listeners::GatewayListener>,
     prepare: impl FnOnce(&Registry, Pipes) -> io::Result<D>,
-) -> io::Result<Running<D::Machine>> {
+) -> io::Result<GatewayHandle<D::Machine>> {
     let poll = Poll::new()?;
     let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
     let driver = prepare(poll.registry(), Pipes::new(node.clone(), listener, Box::new(waker.clone())))?;
@@ -91,7 +93,7 @@ pub fn start<D: Driver>(
         drop(held);
         release_free_memory();
     })?;
-    Ok(Running { commands, alive })
+    Ok(GatewayHandle { commands, alive })
 }
 
 fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machine>>, node: &Node) {
@@ -109,7 +111,7 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
         is_stopping = commands.iter().any(|command| matches!(command, Command::Stop));
         let turn = AssertUnwindSafe(|| {
             driver.pipes().begin_turn();
-            has_more = driver.turn(&events, poll.registry(), now);
+            has_more = driver.run_turn(&events, poll.registry(), now);
             for command in commands.drain(..) {
                 match command {
                     Command::Ask(query) => query(driver.machine()),
@@ -118,9 +120,9 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
             }
         });
         let mut has_panicked = false;
-        wake_once(|| has_panicked = catch_unwind(turn).is_err());
+        defer_wake_ups(|| has_panicked = catch_unwind(turn).is_err());
         if has_panicked {
-            // One device must not end the node and its MQTT clients. The panic is in the log.
+            // One device must not bring down the node and its MQTT clients. The panic has been logged.
             tracing::error!("a gateway has failed and goes on; reload its plugin if this repeats");
             commands.clear();
             has_more = true;
@@ -131,7 +133,7 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
             release_at = now.plus(RELEASE_EVERY.as_millis() as u64);
         }
         match driver.pipes().end_turn(now) {
-            // A shard on the same processor has to empty the pipes.
+            // Yield, so that a shard on the same processor can empty the pipes.
             _ if has_more => std::thread::yield_now(),
             Some(interval) => std::thread::sleep(interval.saturating_sub(began.elapsed())),
             None => {}

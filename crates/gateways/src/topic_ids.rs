@@ -14,19 +14,19 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const BYTES_MAX: usize = 512 << 20;
-/// The key of a record outlives it as a tombstone, so a longer client id gets none.
+/// Maximum length of a client id that gets a record. The limit is needed because the key outlives the record as a tombstone.
 const CLIENT_ID_BYTES_MAX: usize = 256;
-/// A device waits no longer for a disk that hangs. The other nodes have its record.
+/// Maximum time that a device waits for a disk that hangs. The other nodes have the device's record anyway.
 const DISK_WAIT: Duration = Duration::from_secs(5);
-/// A stopped member may have the session on its disk.
+/// While a member is stopped, a record without a session is kept this long, as that member may have the session on its disk.
 const STOPPED_MEMBER_WAIT: Duration = Duration::from_secs(24 * 3_600);
-/// Records that one query to the shards checks.
+/// Maximum number of records that one query to the shards checks.
 const SWEEP_STEP: usize = 512;
 
-/// Returns a signal for changes of the members. Its watcher stays until the node stops.
+/// Returns a signal for changes of the cluster's members. The watcher behind it stays registered until the node stops.
 pub fn member_changes(node: &Node) -> watch::Receiver<()> {
     let (changed, changes) = watch::channel(());
-    node.watch(move |event| {
+    node.watch_events(move |event| {
         if let NodeEvent::MembersChanged = event {
             changed.send_replace(());
         }
@@ -34,8 +34,8 @@ pub fn member_changes(node: &Node) -> watch::Receiver<()> {
     changes
 }
 
-/// The store of a running gateway. Its tasks end when it is dropped.
-pub struct ClusterStore {
+/// The store for the topic ids of a running MQTT-SN gateway. Its tasks end when it is dropped.
+pub struct ClusterTopicStore {
     node: Arc<Node>,
     /// Writes that have not reached the disk, each with its deadline.
     writes: VecDeque<(oneshot::Receiver<bool>, Instant)>,
@@ -43,28 +43,33 @@ pub struct ClusterStore {
     _tasks: JoinSet<()>,
 }
 
-impl ClusterStore {
-    /// A record ends one to two `sweep_interval`s after its session.
+impl ClusterTopicStore {
+    /// Starts the store and its tasks. A record is removed one to two `sweep_interval`s after its session has ended.
     pub async fn start(
         node: Arc<Node>,
         member_changes: watch::Receiver<()>,
         sweep_interval: Duration,
-    ) -> ClusterStore {
-        let (all_members_run, mut tasks) = (Arc::new(AtomicBool::new(all_run(&node).await)), JoinSet::new());
+    ) -> ClusterTopicStore {
+        let (all_members_run, mut tasks) =
+            (Arc::new(AtomicBool::new(are_all_members_running(&node).await)), JoinSet::new());
         tasks.spawn(watch_members(node.clone(), member_changes, all_members_run.clone()));
-        tasks.spawn(sweep(node.clone(), sweep_interval.max(Duration::from_secs(1)), all_members_run.clone()));
-        ClusterStore { node, writes: VecDeque::new(), all_members_run, _tasks: tasks }
+        tasks.spawn(remove_orphaned_records(
+            node.clone(),
+            sweep_interval.max(Duration::from_secs(1)),
+            all_members_run.clone(),
+        ));
+        ClusterTopicStore { node, writes: VecDeque::new(), all_members_run, _tasks: tasks }
     }
 }
 
-impl TopicStore for ClusterStore {
+impl TopicStore for ClusterTopicStore {
     fn read(&self, client_id: &str) -> Option<Arc<[u8]>> {
         self.node.shared.access_control.lists().topic_ids.record(client_id).cloned()
     }
 
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>) {
         let change = (client_id.len() <= CLIENT_ID_BYTES_MAX).then(|| (TopicIds::key(client_id), record));
-        self.writes.push_back((write(&self.node, change), Instant::now() + DISK_WAIT));
+        self.writes.push_back((write_records(&self.node, change), Instant::now() + DISK_WAIT));
     }
 
     fn poll_written(&mut self) -> bool {
@@ -82,26 +87,26 @@ impl TopicStore for ClusterStore {
     }
 }
 
-fn write(
+fn write_records(
     node: &Node,
     records: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
 ) -> oneshot::Receiver<bool> {
     node.control.ask(|reply| RecordCommand::WriteAccess { records: records.into_iter().collect(), reply })
 }
 
-async fn all_run(node: &Node) -> bool {
+async fn are_all_members_running(node: &Node) -> bool {
     node.control.ask(ControlCommand::Status).await.is_ok_and(|status| status.stopped_nodes.is_empty())
 }
 
 async fn watch_members(node: Arc<Node>, mut changes: watch::Receiver<()>, all_members_run: Arc<AtomicBool>) {
     while changes.changed().await.is_ok() {
-        all_members_run.store(all_run(&node).await, Ordering::Relaxed);
+        all_members_run.store(are_all_members_running(&node).await, Ordering::Relaxed);
     }
 }
 
-/// Removes a record that has stayed unchanged and without a session for an interval. One look is not enough, as a session that moves
-/// between nodes may be missing for a moment.
-async fn sweep(node: Arc<Node>, interval: Duration, all_members_run: Arc<AtomicBool>) {
+/// Removes each record that has stayed unchanged and without a session for an interval. One check is not enough, as a
+/// session that moves between nodes may be missing for a moment.
+async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_members_run: Arc<AtomicBool>) {
     let mut suspects: HashMap<Arc<str>, (Arc<[u8]>, Instant)> = HashMap::new();
     let mut was_complete = false;
     loop {
@@ -125,7 +130,7 @@ async fn sweep(node: Arc<Node>, interval: Duration, all_members_run: Arc<AtomicB
                 }
             }
             if let sessions @ 1.. = ended.len()
-                && write(&node, ended).await.is_ok()
+                && write_records(&node, ended).await.is_ok()
             {
                 tracing::debug!(sessions, "the topic ids of ended sessions were removed");
             }
@@ -136,7 +141,7 @@ async fn sweep(node: Arc<Node>, interval: Duration, all_members_run: Arc<AtomicB
 /// Checks some records after `last`, and returns the client ids without a session; `None` at the end, or if the node stops.
 async fn next_orphans(node: &Node, last: &mut Arc<str>) -> Option<Vec<Arc<str>>> {
     let mut ids: Vec<Arc<str>> =
-        node.shared.access_control.lists().topic_ids.after(last).take(SWEEP_STEP).collect();
+        node.shared.access_control.lists().topic_ids.client_ids_after(last).take(SWEEP_STEP).collect();
     *last = ids.last()?.clone();
     let asked = ids.clone();
     let answers = node

@@ -14,26 +14,26 @@ use config::Protocol;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Registry, Token};
 use mqtt::{Now, Reason};
-use net::dtls::Standing;
-use net::udp::{BATCH_MAX, Batch, Outbox};
+use net::dtls::EvictionClass;
+use net::udp::{BATCH_MAX, Outbox, ReceiveBatch};
 use node::Node;
 use node::listeners::GatewayListener;
-use protocols::allowance::{Allowance, HEADER_BYTES};
+use protocols::allowance::{AmplificationLimiter, HEADER_BYTES};
 use protocols::datagram::{Machine, Peer};
 use protocols::seed::Seed;
-use protocols::session::{End, Event, Sessions};
+use protocols::session::{EndReason, Event, Sessions};
 
 use crate::pipes::Pipes;
-use crate::thread::{self, Driver, Running};
+use crate::thread::{self, Driver, GatewayHandle};
 use effects::UdpEffects;
-use routes::{PORTS_MAX, Routes};
-use secure::Secure;
+use routes::{LocalEndpoints, PORTS_MAX};
+use secure::DtlsListener;
 
-/// Batches that one turn reads from a socket.
+/// Maximum number of datagram batches that one turn of the loop reads from a socket.
 const BATCHES_PER_TURN: usize = 8;
 /// Milliseconds between two warnings about datagrams that were not sent.
 const WARNING_MS: u64 = 60_000;
-/// An unproved address may get this multiple of the bytes that it has sent (RFC 9000 §8).
+/// An unverified address may get this multiple of the bytes that it has sent (RFC 9000 §8).
 const AMPLIFICATION_MAX: usize = 3;
 
 /// Starts the thread of a gateway on sockets from [`net::udp::bind`].
@@ -42,7 +42,7 @@ pub fn start<M: Machine + Send + 'static>(
     node: Arc<Node>,
     ports: Vec<(Arc<GatewayListener>, UdpSocket)>,
     machine: M,
-) -> io::Result<Running<M>> {
+) -> io::Result<GatewayHandle<M>> {
     let Some((first, _)) = ports.first().filter(|_| ports.len() <= PORTS_MAX) else {
         return Err(io::Error::other(format!("a gateway needs 1 to {PORTS_MAX} listeners")));
     };
@@ -50,24 +50,24 @@ pub fn start<M: Machine + Send + 'static>(
         for (number, (_, socket)) in ports.iter().enumerate() {
             registry.register(&mut SourceFd(&socket.as_raw_fd()), Token(number), Interest::READABLE)?;
         }
-        let routes = Routes::new(ports.len());
+        let routes = LocalEndpoints::new(ports.len());
         let ports = ports
             .into_iter()
-            .map(|(listener, socket)| Port::new(&node, listener, socket))
+            .map(|(listener, socket)| ListeningPort::new(&node, listener, socket))
             .collect::<io::Result<_>>()?;
-        let allowance = Allowance::new(Seed(platform::random::bytes()));
-        let fx = UdpEffects { pipes, ports, routes, allowance, now: Now(0), stranger: None };
-        Ok(Udp { machine, batch: Batch::default(), fx })
+        let allowance = AmplificationLimiter::new(Seed(platform::random::bytes()));
+        let fx = UdpEffects { pipes, ports, routes, allowance, now: Now(0), unverified: None };
+        Ok(UdpDriver { machine, batch: ReceiveBatch::default(), fx })
     })
 }
 
-struct Udp<M> {
+struct UdpDriver<M> {
     machine: M,
-    batch: Batch,
+    batch: ReceiveBatch,
     fx: UdpEffects,
 }
 
-impl<M: Machine> Udp<M> {
+impl<M: Machine> UdpDriver<M> {
     fn read(&mut self, number: usize, now: Now) {
         for _ in 0..BATCHES_PER_TURN {
             let port = &mut self.fx.ports[number];
@@ -86,38 +86,39 @@ impl<M: Machine> Udp<M> {
                 continue;
             }
             for (path, datagram) in self.batch.datagrams() {
-                let peer = self.fx.routes.peer(number, path);
-                self.fx.stranger = Some((peer, datagram.len()));
+                let peer = self.fx.routes.peer_for_path(number, path);
+                self.fx.unverified = Some((peer, datagram.len()));
                 self.machine.receive(&peer, datagram, now, &mut self.fx);
             }
-            self.fx.stranger = None;
+            self.fx.unverified = None;
         }
     }
 
     fn read_decrypted(&mut self, number: usize, now: Now) {
         while let Some(secure) = &mut self.fx.ports[number].secure
-            && let Some((device, text)) = secure.next_text(&mut self.fx.pipes)
+            && let Some((device, text)) = secure.next_decrypted(&mut self.fx.pipes)
         {
-            let origin = self.fx.routes.peer(number, &device.origin);
+            let origin = self.fx.routes.peer_for_path(number, &device.origin);
             let peer = Peer { association: Some(device.id), credential: device.credential, ..origin };
             let Some(text) = text else {
-                self.machine.note_handshake(&peer, now, &mut self.fx);
+                self.machine.handle_handshake(&peer, now, &mut self.fx);
                 continue;
             };
-            // The cookie has proved the address of the handshake, but no later one.
+            // The DTLS cookie has verified the address of the handshake, but not an address to which the device has moved
+            // since.
             let address = secure.server.address(device.id);
             let is_proved = address == Some(device.origin.remote);
             if let Some(moved) = address.filter(|address| address.ip() != peer.ip) {
                 self.fx.allowance.refund(moved.ip(), AMPLIFICATION_MAX * (HEADER_BYTES + text.len()));
             }
-            self.fx.stranger = Some((peer, if is_proved { usize::MAX } else { text.len() }));
+            self.fx.unverified = Some((peer, if is_proved { usize::MAX } else { text.len() }));
             self.machine.receive(&peer, &text, now, &mut self.fx);
         }
-        self.fx.stranger = None;
+        self.fx.unverified = None;
     }
 }
 
-impl<M: Machine + Send + 'static> Driver for Udp<M> {
+impl<M: Machine + Send + 'static> Driver for UdpDriver<M> {
     type Machine = M;
 
     fn machine(&mut self) -> &mut M {
@@ -128,19 +129,21 @@ impl<M: Machine + Send + 'static> Driver for Udp<M> {
         &mut self.fx.pipes
     }
 
-    fn turn(&mut self, events: &Events, _: &Registry, now: Now) -> bool {
+    fn run_turn(&mut self, events: &Events, _: &Registry, now: Now) -> bool {
         self.fx.now = now;
         for event in events {
             if let Some(port) = self.fx.ports.get_mut(event.token().0) {
                 port.is_readable = true;
             }
         }
-        while let Some(news) = self.fx.pipes.next_news() {
+        while let Some(news) = self.fx.pipes.next_session_output() {
             let session = news.session;
             news.deliver(&mut self.fx, |fx, event| {
                 match event {
-                    Event::Connected { .. } => fx.secured().for_each(|secure| secure.keep(session)),
-                    Event::Ended(_) => fx.detach(session, Standing::Known),
+                    Event::Connected { .. } => {
+                        fx.dtls_listeners().for_each(|secure| secure.mark_in_use(session))
+                    }
+                    Event::Ended(_) => fx.detach(session, EvictionClass::Known),
                     _ => {}
                 }
                 self.machine.handle(session, event, now, fx);
@@ -149,7 +152,7 @@ impl<M: Machine + Send + 'static> Driver for Udp<M> {
         for number in 0..self.fx.ports.len() {
             self.read(number, now);
             if let Some(secure) = &mut self.fx.ports[number].secure {
-                secure.turn(now);
+                secure.run_handshakes_and_timers(now);
                 self.read_decrypted(number, now);
             }
         }
@@ -158,47 +161,47 @@ impl<M: Machine + Send + 'static> Driver for Udp<M> {
         }
         self.fx.flush(now);
         self.fx.ports.iter().any(|port| port.is_readable)
-            || self.fx.secured().any(|secure| secure.server.has_backlog())
+            || self.fx.dtls_listeners().any(|secure| secure.server.has_backlog())
     }
 
     fn wake_at(&self) -> Option<Now> {
-        self.fx.ports.iter().filter_map(Port::wake_at).chain(self.machine.wake_at()).min()
+        self.fx.ports.iter().filter_map(ListeningPort::wake_at).chain(self.machine.wake_at()).min()
     }
 
     fn stop(&mut self, now: Now) {
         for sessions in self.fx.pipes.sessions().chunks(BATCH_MAX) {
             for &session in sessions {
-                self.fx.close(session, End::Shutdown);
+                self.fx.close(session, EndReason::Shutdown);
                 self.machine.handle(session, Event::Ended(Reason::ServerShuttingDown), now, &mut self.fx);
             }
             self.fx.flush(now);
         }
-        self.fx.secured().for_each(|secure| secure.server.close());
+        self.fx.dtls_listeners().for_each(|secure| secure.server.close());
         self.fx.flush(now);
     }
 }
 
 /// A listener with its socket.
-struct Port {
+struct ListeningPort {
     listener: Arc<GatewayListener>,
     socket: UdpSocket,
     address: SocketAddr,
-    /// Set on a listener for DTLS.
-    secure: Option<Secure>,
-    /// Datagrams may wait that no event announces.
+    /// The DTLS state, if the listener uses DTLS.
+    secure: Option<DtlsListener>,
+    /// True while datagrams may be waiting for which no further event will come.
     is_readable: bool,
     outbox: Outbox,
-    /// Set while the socket takes no more.
+    /// The time of the next attempt to send, while the socket's send buffer is full.
     retry_at: Option<Now>,
     warn_at: Now,
 }
 
-impl Port {
-    fn new(node: &Arc<Node>, listener: Arc<GatewayListener>, socket: UdpSocket) -> io::Result<Port> {
-        let is_secure = listener.current().protocol == Protocol::Dtls;
-        Ok(Port {
+impl ListeningPort {
+    fn new(node: &Arc<Node>, listener: Arc<GatewayListener>, socket: UdpSocket) -> io::Result<ListeningPort> {
+        let is_secure = listener.current_rules().protocol == Protocol::Dtls;
+        Ok(ListeningPort {
             address: socket.local_addr()?,
-            secure: is_secure.then(|| Secure::new(node.clone(), listener.clone())),
+            secure: is_secure.then(|| DtlsListener::new(node.clone(), listener.clone())),
             listener,
             socket,
             is_readable: true,
@@ -223,7 +226,7 @@ impl Port {
         if now >= self.warn_at
             && let datagrams @ 1.. = self.outbox.take_lost()
         {
-            tracing::warn!(listener = %self.listener.current().id, datagrams, "the network has not taken some datagrams");
+            tracing::warn!(listener = %self.listener.current_rules().id, datagrams, "the network has not taken some datagrams");
             self.warn_at = now.plus(WARNING_MS);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! out: any node → Forwarder on one shard → Queue → MqttSink → Client → other broker
-//! in:  other broker → Client → Receiver: drops echoes, marks → Publisher → acknowledgement
+//! in:  other broker → Client → BridgeReceiver: drops echoes, marks → Publisher → acknowledgement
 //! ```
 
 mod forwarder;
@@ -23,16 +23,16 @@ use tokio::sync::Mutex;
 
 use crate::delivery::{Delivery, Queue};
 use instance::Bridge;
-use link::Services;
-pub use setup::Setup;
-pub use status::{BridgeState, BridgeStatus, BridgeSubscription, Change, ChangeError};
+use link::BridgeServices;
+pub use setup::BridgeSetup;
+pub use status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription, ChangeError};
 
 const PLUGIN: &str = "emqx_bridge_mqtt";
 
-/// The bridges of this node. One that was never started has no subscription, no queue and no task.
+/// The bridges of this node. A bridge that was never started has no subscription, no queue and no task.
 pub struct Bridges {
-    services: Services,
-    /// They stay while the plugin is unloaded, for their queues.
+    services: BridgeServices,
+    /// The bridges by name. They are kept while the plugin is unloaded, so that their queues survive.
     all: Mutex<BTreeMap<String, Bridge>>,
     /// The bridges that had invalid settings when the node started, with the causes.
     invalid: parking_lot::Mutex<Vec<(String, String)>>,
@@ -40,24 +40,25 @@ pub struct Bridges {
 
 impl Bridges {
     pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
-        let services = Services { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
+        let services =
+            BridgeServices { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
         Bridges { services, all: Mutex::default(), invalid: Default::default() }
     }
 
-    /// Checks the settings of each bridge. There is none while the plugin is off.
-    pub fn prepare(settings: &Settings) -> impl Iterator<Item = Result<Setup, String>> {
+    /// Validates the settings of each bridge. Returns nothing while the plugin is off.
+    pub fn validate_settings(settings: &Settings) -> impl Iterator<Item = Result<BridgeSetup, String>> {
         let all = settings.bridges.iter().filter(|_| settings.modules.plugins.is_on(PLUGIN));
         all.map(|bridge| {
-            Setup::new(bridge, &settings.node.name)
+            BridgeSetup::new(bridge, &settings.node.name)
                 .map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
         })
     }
 
-    /// Starts the bridges before clients can connect. An invalid one raises its alarm, and the node goes on.
+    /// Starts the bridges before clients can connect. A bridge with invalid settings raises an alarm; the node still starts.
     pub async fn start(&self) {
         let (settings, mut valid) = (self.services.node.settings(), Vec::new());
         let mut invalid = Vec::new();
-        for (bridge, setup) in settings.bridges.iter().zip(Bridges::prepare(&settings)) {
+        for (bridge, setup) in settings.bridges.iter().zip(Bridges::validate_settings(&settings)) {
             match setup {
                 Ok(setup) => valid.push(setup),
                 Err(why) => {
@@ -71,8 +72,8 @@ impl Bridges {
         *self.invalid.lock() = invalid;
     }
 
-    /// Puts settings in force. A running bridge connects anew, and its queue misses no message meanwhile.
-    pub async fn apply(&self, setups: Vec<Setup>) {
+    /// Applies new settings. A running bridge reconnects, and its queue misses no message during that time.
+    pub async fn apply(&self, setups: Vec<BridgeSetup>) {
         let mut all = self.all.lock().await;
         self.invalid.lock().drain(..).for_each(|(name, _)| self.services.set_alarm(&name, None));
         let stays = |name: &String| setups.iter().any(|setup| setup.name == *name);
@@ -108,19 +109,19 @@ impl Bridges {
         self.all.lock().await.get(name)?.queue.clone()
     }
 
-    /// Makes a change, and waits until it is in force at the other broker. Returns false if the bridge was started already.
-    pub async fn change(&self, name: &str, change: Change) -> Result<bool, ChangeError> {
+    /// Applies a change to a bridge, and waits until it takes effect at the remote broker. Returns false if already started.
+    pub async fn apply_change(&self, name: &str, change: BridgeChange) -> Result<bool, ChangeError> {
         if let Some((_, why)) = self.invalid.lock().iter().find(|(other, _)| other == name) {
             return Err(ChangeError::Failed(why.clone()));
         }
         let mut all = self.all.lock().await;
         let bridge = all.get_mut(name).filter(|_| self.is_loaded()).ok_or(ChangeError::NotFound)?;
-        if change == Change::Start && bridge.status().status == BridgeState::Connected {
+        if change == BridgeChange::Start && bridge.status().status == BridgeState::Connected {
             return Ok(false);
         }
-        bridge.change(&change).await.map_err(ChangeError::Failed)?;
-        let confirmation = bridge.link.as_ref().map(|link| link.confirm(change));
-        // Other commands do not wait for the other broker.
+        bridge.apply_change(&change).await.map_err(ChangeError::Failed)?;
+        let confirmation = bridge.link.as_ref().map(|link| link.wait_until_applied(change));
+        // Releases the lock, so that other commands do not have to wait for the remote broker.
         drop(all);
         let Some(confirmation) = confirmation else { return Ok(true) };
         confirmation
@@ -131,12 +132,13 @@ impl Bridges {
     }
 
     pub(crate) fn counters(&self) -> Vec<(String, u64)> {
-        if self.is_loaded() { self.services.counters.named() } else { Vec::new() }
+        if self.is_loaded() { self.services.counters.named_values() } else { Vec::new() }
     }
 
     /// Queues the last messages of clients and their wills, and ends the subscriptions.
     pub(crate) async fn stop_forwarding(&self) {
-        // The second answer of a shard comes after its turn has ended, and so after its frames to the others.
+        // A shard answers the second barrier only after its loop iteration has ended and its frames to other shards are
+        // sent.
         for _ in 0..2 {
             self.services.node.ask_all(ShardCommand::Barrier).await;
         }

@@ -1,7 +1,7 @@
 //! All types of resources and actions. A sink has one row in each list.
 
 use crate::component::{ActionType, Behaviour, ResourceType};
-use crate::form::{Field, Kind};
+use crate::form::{Field, FieldKind};
 use crate::{mqtt_sources, sinks};
 
 #[rustfmt::skip]
@@ -62,19 +62,19 @@ pub static ACTION_TYPES: &[&ActionType] = &[
 pub fn resource_type(name: &str) -> Result<&'static ResourceType, String> {
     RESOURCE_TYPES.iter().copied().find(|row| row.name == name).ok_or_else(|| match name {
         "bridge_rpc" => "bridge_rpc needs Erlang RPC, which FlockMQ does not speak: use bridge_mqtt with the MQTT address of the other broker".into(),
-        _ => unknown("resource type", name, RESOURCE_TYPES.iter().map(|row| row.name)),
+        _ => unknown_type_error("resource type", name, RESOURCE_TYPES.iter().map(|row| row.name)),
     })
 }
 
 pub fn action_type(name: &str) -> Result<&'static ActionType, String> {
     let found = ACTION_TYPES.iter().copied().find(|row| row.name == name);
-    found.ok_or_else(|| unknown("action", name, ACTION_TYPES.iter().map(|row| row.name)))
+    found.ok_or_else(|| unknown_type_error("action", name, ACTION_TYPES.iter().map(|row| row.name)))
 }
 
-/// In the error for an unknown type, the known ones follow this text.
+/// In the error for an unknown type, this text precedes the list of the known types.
 pub const BEFORE_KNOWN: &str = "; there are ";
 
-fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
+fn unknown_type_error(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
     let features = [
         ("kafka", cfg!(feature = "kafka")),
         ("mongo", cfg!(feature = "mongo")),
@@ -90,7 +90,7 @@ fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) ->
     format!("there is no {what} {name:?}{BEFORE_KNOWN}{}", known.collect::<Vec<_>>().join(", "))
 }
 
-/// All parameters of an action, in the order of its form. A field of its own replaces that of the buffer with the same name.
+/// All parameters of an action, in the order of its form. A field of the action overrides a buffer field of the same name.
 pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
     let (before, behind) =
         if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
@@ -101,37 +101,41 @@ pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + 
         .chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
 }
 
-const RESOURCE: &[Field] =
-    &[Field::new("$resource", Kind::Text, ["Resource", "资源"], ["The id of the resource.", "资源的 ID。"])
-        .required()];
+const RESOURCE: &[Field] = &[Field::new(
+    "$resource",
+    FieldKind::Text,
+    ["Resource", "资源"],
+    ["The id of the resource.", "资源的 ID。"],
+)
+.required()];
 
-/// The parameters of each action with a resource.
+/// The buffer parameters, which every action with a resource has.
 #[rustfmt::skip]
 pub const BUFFER: &[Field] = &[
-    Field::new("delivery", Kind::Choice(&["best_effort", "at_least_once"]), ["Delivery", "投递保证"],
+    Field::new("delivery", FieldKind::Choice(&["best_effort", "at_least_once"]), ["Delivery", "投递保证"],
         ["With `at_least_once` the record is on a quorum of disks before its message is acknowledged. It needs `mqtt.session_durability = quorum`.",
          "选择 `at_least_once` 时，记录写入多数节点的磁盘后才确认消息。需要 `mqtt.session_durability = quorum`。"]).default("best_effort"),
-    Field::new("buffer_mode", Kind::Choice(&["memory", "disk"]), ["Buffer", "缓冲区"],
+    Field::new("buffer_mode", FieldKind::Choice(&["memory", "disk"]), ["Buffer", "缓冲区"],
         ["Only for `best_effort`. Records on disk survive a restart. Empty: memory, or disk if the resource has `disk_cache`.",
          "仅用于 `best_effort`。磁盘上的记录在重启后仍然保留。留空则使用内存；资源开启 `disk_cache` 时使用磁盘。"]).advanced(),
-    Field::new("max_buffer_bytes", Kind::Bytes, ["Buffer size", "缓冲区大小"],
+    Field::new("max_buffer_bytes", FieldKind::Bytes, ["Buffer size", "缓冲区大小"],
         ["On each node; a full buffer drops its oldest records. With `at_least_once` for the cluster; a full buffer refuses publishers.",
          "每个节点的上限，缓冲区满时丢弃最早的记录。`at_least_once` 时为整个集群的上限，缓冲区满时拒绝发布者。"]).default("256MB").advanced(),
-    Field::new("max_dead_letter_bytes", Kind::Bytes, ["Size of dead letters", "死信大小"],
+    Field::new("max_dead_letter_bytes", FieldKind::Bytes, ["Size of dead letters", "死信大小"],
         ["Only for `at_least_once`. At this limit the keys that cause dead letters are refused. Empty: the buffer size.",
          "仅用于 `at_least_once`。达到此上限后，拒绝产生死信的键。留空则等于缓冲区大小。"]).advanced(),
-    Field::new("request_ttl", Kind::Duration, ["Time to live", "存活时间"],
+    Field::new("request_ttl", FieldKind::Duration, ["Time to live", "存活时间"],
         ["A record fails after this time in the buffer; 0 is no limit. Empty: no limit, or 45s for `best_effort` with fallbacks.",
          "记录在缓冲区中超过此时间即失败；0 表示不限。留空则不限；`best_effort` 动作有备选动作时为 45s。"]).advanced(),
-    Field::new("order_key", Kind::Text, ["Order key", "顺序键"],
+    Field::new("order_key", FieldKind::Text, ["Order key", "顺序键"],
         ["A template. Records with the same key keep their order. Empty: the client id.", "模板。键相同的记录保持顺序。留空则使用客户端 ID。"]).advanced(),
-    Field::new("enable_batch", Kind::Flag, ["Batches", "批量发送"],
+    Field::new("enable_batch", FieldKind::Flag, ["Batches", "批量发送"],
         ["Hands several records to the resource at once.", "一次向资源发送多条记录。"]).default("true").advanced(),
-    Field::new("batch_size", Kind::Number(1, 100_000), ["Batch size", "批量大小"],
+    Field::new("batch_size", FieldKind::Number(1, 100_000), ["Batch size", "批量大小"],
         ["The most records in a batch.", "一批最多包含的记录数。"]).default("100").advanced(),
-    Field::new("batch_time", Kind::Number(0, 3_600_000), ["Batch time", "批量时间"],
+    Field::new("batch_time", FieldKind::Number(0, 3_600_000), ["Batch time", "批量时间"],
         ["Milliseconds that a record may wait for others.", "一条记录等待其他记录的最长毫秒数。"]).default("10").advanced(),
-    Field::new("batch_pool_size", Kind::Number(1, 1_024), ["Parallel batches", "并行批次"],
+    Field::new("batch_pool_size", FieldKind::Number(1, 1_024), ["Parallel batches", "并行批次"],
         ["The most batches on their way at a time, if the resource has so many connections. Not for web servers.",
          "同时发送的最大批次数，受资源连接数限制。不适用于 Web 服务器。"]).default("8").advanced(),
 ];
@@ -143,13 +147,13 @@ const REPUBLISH: ActionType = ActionType {
     title: ["Republish", "重新发布"],
     description: ["Publishes the result as a new message.", "将结果作为新消息发布。"],
     fields: &[
-        Field::new("target_topic", Kind::Text, ["Topic", "主题"],
+        Field::new("target_topic", FieldKind::Text, ["Topic", "主题"],
             ["A template for the topic, without wildcards.", "主题模板，不能包含通配符。"]).default("repub/to/${clientid}").required(),
-        Field::new("target_qos", Kind::Suggested(r#"[0, 1, 2, "${qos}"]"#), ["QoS", "QoS"],
+        Field::new("target_qos", FieldKind::Suggested(r#"[0, 1, 2, "${qos}"]"#), ["QoS", "QoS"],
             ["0, 1, 2 or a placeholder. -1 is the QoS of the original.", "0、1、2 或占位符。-1 表示沿用原消息的 QoS。"]).default("0").required(),
-        Field::new("target_retain", Kind::Suggested(r#"[true, false, "${flags.retain}"]"#), ["Retain", "保留"],
+        Field::new("target_retain", FieldKind::Suggested(r#"[true, false, "${flags.retain}"]"#), ["Retain", "保留"],
             ["true, false or a placeholder.", "true、false 或占位符。"]).default("false"),
-        Field::new("payload_tmpl", Kind::LongText, ["Payload", "消息内容"],
+        Field::new("payload_tmpl", FieldKind::LongText, ["Payload", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default("${payload}"),
     ],
     behaviour: Behaviour::Republish,

@@ -1,4 +1,4 @@
-//! The interface between the rule engine and a sink: a type of resource, and a type of action. `catalog.rs` lists them.
+//! The interface between the rule engine and a sink: resource types and action types. `catalog.rs` lists all of them.
 
 use std::sync::Arc;
 
@@ -12,20 +12,20 @@ use crate::record_id::RecordId;
 
 pub struct ResourceType {
     pub name: &'static str,
-    /// The plugin that has it in EMQ X 4.4. It need not be loaded.
+    /// The plugin that provides this resource type in EMQ X 4.4. The plugin need not be loaded.
     pub provider: &'static str,
     pub title: Label,
     pub description: Label,
     pub fields: &'static [Field],
-    pub open: Open,
+    pub open: OpenResourceFn,
 }
 
-/// Prepares the connections of a resource, without opening one. The parameters are complete.
-pub type Open = fn(config: &Params, &Environment) -> Result<Arc<dyn Sink>, String>;
+/// Prepares the connections of a resource, without opening any. The defaults are already filled into the parameters.
+pub type OpenResourceFn = fn(config: &Params, &Environment) -> Result<Arc<dyn Sink>, String>;
 
 pub struct ActionType {
     pub name: &'static str,
-    /// The plugin that has it in EMQ X 4.4. It need not be loaded.
+    /// The plugin that provides this action type in EMQ X 4.4. The plugin need not be loaded.
     pub app: &'static str,
     /// `data_forward` or `debug`.
     pub category: &'static str,
@@ -34,7 +34,7 @@ pub struct ActionType {
     pub title: Label,
     pub description: Label,
     pub resource_types: &'static [&'static str],
-    /// Without `$resource` and the fields of the buffer, see [`crate::catalog::fields_of`].
+    /// The action's own fields, without `$resource` and the buffer fields. See [`crate::catalog::fields_of`].
     pub fields: &'static [Field],
     pub behaviour: Behaviour,
 }
@@ -44,39 +44,41 @@ pub enum Behaviour {
     Republish,
     Inspect,
     DoNothing,
-    /// Sends records to its resource.
-    Send(Compile),
+    /// The action sends records to its resource.
+    Send(CompileActionFn),
 }
 
-/// Compiles the templates of an action. The parameters are complete.
-pub type Compile = fn(params: &Params, resource: &Params, &Environment) -> Result<Box<dyn Encoder>, String>;
+/// Compiles the templates of an action. The defaults are already filled into the parameters.
+pub type CompileActionFn =
+    fn(params: &Params, resource: &Params, &Environment) -> Result<Box<dyn Encoder>, String>;
 
 /// Turns a result of a rule into the data of a record. It runs on the shard threads.
 pub trait Encoder: Send + Sync {
     /// Appends the data to `out`, which is empty.
     ///
     /// # Errors
-    /// The value that cannot be written safely. The action has failed then.
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String>;
+    /// A value cannot be written safely. The action then counts as failed.
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String>;
 
-    /// The sink for its records. It may add the parts that waiting records take from the latest version of the action.
+    /// Returns the sink for the action's records. A wrapper may add parts of the latest version of the action to queued
+    /// records.
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         resource
     }
 
-    /// The parts of a record that [`Sink::describe`] leaves out, as an object for the test of a rule. The caller hides the secrets in
-    /// its members `headers` and `query`.
-    fn details(&self, _data: &[u8]) -> serde_json::Value {
+    /// Returns the parts of a record that [`Sink::describe`] leaves out, as a JSON object that is shown when a user tests a
+    /// rule. The caller masks the secrets in the members `headers` and `query`.
+    fn record_details(&self, _data: &[u8]) -> serde_json::Value {
         serde_json::Value::Null
     }
 }
 
-/// The event behind a result.
+/// The client and the message that caused a result of a rule.
 #[derive(Clone, Copy, Default)]
-pub struct Origin<'a> {
+pub struct ResultOrigin<'a> {
     pub client_id: &'a str,
-    /// Its payload is empty for a fallback that runs later: the result has all that the rule selected.
+    /// The message that triggered the rule. Its payload is empty for a deferred fallback, which uses only the result.
     pub message: Option<MessageRef<'a>>,
-    /// Of the record that is being encoded.
+    /// The id of the record that is being encoded.
     pub record_id: RecordId,
 }

@@ -29,9 +29,9 @@ pub enum OnActionFailed {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Action {
-    /// The buffer and the counters belong to this id. See [`Rule::name_actions`].
+    /// The id under which the buffer and the counters of the action are kept. See [`Rule::assign_action_ids`].
     pub id: String,
-    /// The name of its type.
+    /// The name of the action type.
     pub name: String,
     pub params: Params,
     pub fallbacks: Vec<Action>,
@@ -55,13 +55,13 @@ impl Rule {
         std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
     }
 
-    /// Gives an id to each action without one. After a change it inherits the id of an `earlier` action of the same type, the
-    /// most similar one, so that the records which wait are not dropped.
-    pub fn name_actions(&mut self, earlier: Option<&Rule>) {
+    /// Assigns an id to each action that has none. When a rule is updated, an action inherits the id of the most similar
+    /// action of the same type in the `earlier` rule, so that buffered records are not dropped.
+    pub fn assign_action_ids(&mut self, earlier: Option<&Rule>) {
         let is_free = |old: &&Action| self.all_actions().all(|new| new.id != old.id);
         let mut free: Vec<_> = earlier.into_iter().flat_map(Rule::all_actions).filter(is_free).collect();
         let tests: [fn(&Action, &Action) -> bool; 5] = [
-            |old, new| old.plain_params() == new.plain_params(),
+            |old, new| old.comparable_params() == new.comparable_params(),
             |old, new| {
                 old.params.is_at_least_once() == new.params.is_at_least_once()
                     && old.resource() == new.resource()
@@ -71,14 +71,14 @@ impl Rule {
             |_, _| true,
         ];
         for is_heir in tests {
-            visit(&mut self.actions, &mut |new| {
+            for_each_action_mut(&mut self.actions, &mut |new| {
                 let found = free.iter().position(|old| old.name == new.name && is_heir(old, new));
                 if let Some(at) = found.filter(|_| new.id.is_empty()) {
                     new.id = free.remove(at).id.clone();
                 }
             });
         }
-        visit(&mut self.actions, &mut |new| {
+        for_each_action_mut(&mut self.actions, &mut |new| {
             if new.id.is_empty() {
                 new.id = format!("{}_{}", new.name, u64::from_ne_bytes(platform::random::bytes()) >> 1);
             }
@@ -88,29 +88,29 @@ impl Rule {
 
 impl Action {
     /// The parameters with their defaults, and without the headers, whose secrets a request may have masked.
-    fn plain_params(&self) -> Option<Params> {
+    fn comparable_params(&self) -> Option<Params> {
         let mut all =
             self.params.complete(catalog::fields_of(catalog::action_type(&self.name).ok()?)).ok()?;
         all.0.remove("headers");
         Some(all)
     }
 
-    /// True if its author has chosen the id. Generated ones, also those of 4.4, begin with the type and `_`.
-    pub fn has_own_name(&self) -> bool {
+    /// True if a user has chosen the id. Generated ids, also those of EMQ X 4.4, begin with the type name and `_`.
+    pub fn has_user_chosen_id(&self) -> bool {
         !self.id.is_empty() && !self.id.strip_prefix(&self.name).is_some_and(|rest| rest.starts_with('_'))
     }
 
-    /// The id of its resource.
+    /// The id of the resource that the action uses, if any.
     pub fn resource(&self) -> Option<&str> {
         Some(self.params.text("$resource")).filter(|id| !id.is_empty())
     }
 }
 
 /// Calls `change` for each action and fallback.
-pub fn visit(actions: &mut [Action], change: &mut impl FnMut(&mut Action)) {
+pub fn for_each_action_mut(actions: &mut [Action], change: &mut impl FnMut(&mut Action)) {
     for action in actions {
         change(action);
-        visit(&mut action.fallbacks, change);
+        for_each_action_mut(&mut action.fallbacks, change);
     }
 }
 
@@ -131,10 +131,10 @@ mod tests {
     #[test]
     fn a_changed_action_inherits_the_id_of_the_most_similar_one() {
         let mut old = rule(&[("a", "/1"), ("a", "/2"), ("b", "/3")]);
-        old.name_actions(None);
+        old.assign_action_ids(None);
         old.actions[0].params.0.insert("method".into(), "POST".into());
         let mut new = rule(&[("a", "/changed"), ("a", "/1"), ("c", "/3"), ("c", "/4")]);
-        new.name_actions(Some(&old));
+        new.assign_action_ids(Some(&old));
         let origin = |new: &Action| old.actions.iter().position(|old| old.id == new.id);
         assert_eq!(new.actions.iter().map(origin).collect::<Vec<_>>(), [Some(1), Some(0), Some(2), None]);
     }

@@ -1,11 +1,12 @@
-//! Delivery of records to other systems: the thread `sinks`, and on it one driver of a `pipeline::Pipeline` for each queue (ADR 0039).
+//! Delivery of records to other systems. Each queue has one task that drives a `pipeline::Pipeline` on the thread `sinks`
+//! (ADR 0039).
 //!
 //! ```text
 //! any thread: Queue::push → inbox → driver ─────────────────→ machine → Sink::send
 //!                                     └→ disk buffer → window ─┘
 //! ```
 //!
-//! Records in the Raft log have a second task and machine, see `replicated.rs`.
+//! Records in the Raft log are delivered by a second task with its own pipeline. See `replicated.rs`.
 
 mod alarms;
 mod attempts;
@@ -32,31 +33,33 @@ use std::time::Duration;
 
 use broker::replicated::BufferQuery;
 use futures_util::future::OptionFuture;
-use node::{Buffers, Node};
+use node::{Node, SinkBuffersHandle};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-pub use alarms::Subject;
+pub use alarms::AlarmSubject;
 use alarms::{Alarms, SetAlarm};
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
 use gate::Peers;
-pub use gate::{Dating, FirstStamps, Gate};
+pub use gate::{FirstStamps, OrderingGate, StampTiming};
 pub use metrics::{Delays, QueueMetrics};
-use options::Setup;
+use options::QueueSetup;
 pub use options::{OnFailure, QueueOptions, Storage};
-pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, LetterLimit, Order, Outcome, Record, SinkLimits, order_key};
+pub use pipeline::{
+    DELAY_BOUNDS_MS, DeadLetter, DeadLetterLimit, KeyOrdering, Outcome, Record, SinkLimits, order_key,
+};
 pub use queue::Queue;
-use queue::{Phase, Shared};
+use queue::{Phase, SharedQueue};
 use replicated::task::ConsumerTask;
-pub use sink::{Probed, Sink};
+pub use sink::{ProbeResult, Sink};
 use thread::SinksThread;
 pub(crate) use thread::pause_before_waiting;
 
-/// Time for the last sync of the disk buffers at a stop.
+/// Time allowed for the final sync of the disk buffers when the node stops.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
 
-/// The queues of a node, and their thread. The thread starts at its first use.
+/// The delivery queues of a node, and the thread that runs them. The thread starts when it is first needed.
 #[derive(Clone)]
 pub struct Delivery(Arc<Inner>);
 
@@ -64,15 +67,15 @@ struct Inner {
     /// The parent of the directories of [`Storage::Disk`].
     buffers: PathBuf,
     set_alarm: SetAlarm,
-    log: Option<Buffers>,
+    log: Option<SinkBuffersHandle>,
     thread: OnceLock<SinksThread>,
     /// See [`Delivery::pause`].
     is_paused: Arc<AtomicBool>,
-    /// The queues whose drivers have not ended.
-    queues: Arc<Mutex<Vec<Arc<Shared>>>>,
+    /// The queues whose driver tasks are still running.
+    queues: Arc<Mutex<Vec<Arc<SharedQueue>>>>,
     peers: Option<Arc<Peers>>,
-    /// By the ids of their resources.
-    gates: Mutex<BTreeMap<String, Weak<Gate>>>,
+    /// The gate of each resource, by resource id. A gate keeps a client's events in order across the queues of the resource.
+    gates: Mutex<BTreeMap<String, Weak<OrderingGate>>>,
 }
 
 impl Delivery {
@@ -80,7 +83,7 @@ impl Delivery {
         let control = node.control.clone();
         let set_alarm: SetAlarm = Arc::new(move |name, facts| match facts {
             Some((details, message)) => control.update_alarm(name, details, message),
-            None => control.deactivate(name),
+            None => control.deactivate_alarm(name),
         });
         Delivery::from_parts(node.settings().node.data_dir.join("buffers"), set_alarm, Some(node))
     }
@@ -96,24 +99,25 @@ impl Delivery {
         Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues, peers, gates }))
     }
 
-    /// The gate for the queues of a resource, see [`QueueOptions::gate`].
-    pub fn gate(&self, resource: &str) -> Arc<Gate> {
+    /// Returns the gate that keeps each client's events in order across the queues of a resource. See
+    /// [`QueueOptions::gate`].
+    pub fn ordering_gate(&self, resource: &str) -> Arc<OrderingGate> {
         let mut gates = self.0.gates.lock();
         gates.retain(|_, gate| gate.strong_count() > 0);
         gates.get(resource).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let gate = Arc::new(Gate::new(resource, self.0.peers.clone()));
+            let gate = Arc::new(OrderingGate::new(resource, self.0.peers.clone()));
             gates.insert(resource.to_owned(), Arc::downgrade(&gate));
             gate
         })
     }
 
-    /// The answer to the gate of a peer.
+    /// Answers the query of a peer: the timestamp of the oldest unfinished record of each order key for this resource.
     pub async fn first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
         let gate = self.0.gates.lock().get(resource).and_then(Weak::upgrade);
         OptionFuture::from(gate.as_ref().map(|gate| gate.first_stamps(keys))).await.unwrap_or_default()
     }
 
-    /// Lets open queues keep their records until [`Delivery::resume`]. A starting node may have outdated addresses and passwords.
+    /// Stops sending records until [`Delivery::resume`], because a starting node may have outdated addresses and passwords.
     pub(crate) fn pause(&self) {
         self.0.is_paused.store(true, Ordering::Relaxed);
     }
@@ -128,17 +132,17 @@ impl Delivery {
         self.0.thread.get_or_init(SinksThread::start).runtime.spawn(task)
     }
 
-    /// Opens a queue. If one of that name is open or closing, the new one takes over its records and metrics, and the old handles can no
-    /// longer change or close it. A directory that cannot be written is an alarm, not an error.
+    /// Opens a queue. If a queue of that name is open or closing, the new queue takes over its records and metrics, and the
+    /// old handles can no longer change or close it. A directory that cannot be written raises an alarm, not an error.
     ///
     /// # Errors
     /// Another open queue has the same directory.
     pub fn open(&self, name: &str, options: QueueOptions, sink: Arc<dyn Sink>) -> Result<Queue, String> {
         let own_directory = self.0.buffers.join(options::directory_name(name));
-        let setup = Arc::new(Setup::new(options, sink, &own_directory));
+        let setup = Arc::new(QueueSetup::new(options, sink, &own_directory));
         let mut queues = self.0.queues.lock();
         let has_directory =
-            |other: &Shared| setup.directory.is_some() && other.setup().directory == setup.directory;
+            |other: &SharedQueue| setup.directory.is_some() && other.setup().directory == setup.directory;
         let earlier: Vec<_> =
             queues.iter().filter(|other| other.name == name || has_directory(other)).cloned().collect();
         if let Some(other) = earlier.iter().find(|other| other.name != name && other.is_open()) {
@@ -149,7 +153,7 @@ impl Delivery {
         {
             return Ok(queue);
         }
-        let shared = Arc::new(Shared::new(
+        let shared = Arc::new(SharedQueue::new(
             name,
             own_directory,
             setup.clone(),
@@ -161,12 +165,12 @@ impl Delivery {
         let (queues, set_alarm) = (self.0.queues.clone(), self.0.set_alarm.clone());
         self.spawn(async move {
             for other in earlier {
-                other.ended().await;
+                other.wait_until_ended().await;
             }
             let alarms = || {
                 let queue = shared.clone();
                 Alarms::new(&shared.name, set_alarm.clone())
-                    .about(move || queue.setup().options.subject.clone())
+                    .with_subject(move || queue.setup().options.subject.clone())
             };
             let consumer = shared
                 .replicated
@@ -187,10 +191,10 @@ impl Delivery {
         &self,
         is_wanted: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<usize, String> {
-        replicated::apply(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
+        replicated::apply_buffer_change(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
     }
 
-    /// The names and metrics of the open queues. That for the failed SQL of a rule appears with its first record.
+    /// The names and metrics of the open queues. The queue for the SQL failures of a rule is listed only once it is used.
     pub fn queues(&self) -> Vec<(String, QueueMetrics)> {
         let queues = self.0.queues.lock().clone();
         queues
@@ -200,16 +204,17 @@ impl Delivery {
                 let metrics = queue.metrics();
                 let is_unused = metrics.success + metrics.failed + metrics.queued + metrics.dead_letters == 0;
                 let is_of_sql =
-                    matches!(queue.setup().options.letter_limit, Some(LetterLimit::KeepNewest(_)));
+                    matches!(queue.setup().options.letter_limit, Some(DeadLetterLimit::KeepNewest(_)));
                 (!(is_of_sql && is_unused)).then(|| (queue.name.clone(), metrics))
             })
             .collect()
     }
 
-    /// The titles of the open queues that have a [`Subject`], by their names.
+    /// The titles of the open queues that have an [`AlarmSubject`], by queue name.
     pub fn titles(&self) -> BTreeMap<String, String> {
-        let title =
-            |queue: &Arc<Shared>| Some((queue.name.clone(), queue.setup().options.subject.clone()?.title));
+        let title = |queue: &Arc<SharedQueue>| {
+            Some((queue.name.clone(), queue.setup().options.subject.clone()?.title))
+        };
         let queues = self.0.queues.lock().clone();
         queues.iter().filter(|queue| queue.is_open()).filter_map(title).collect()
     }
@@ -223,11 +228,11 @@ impl Delivery {
         }
     }
 
-    async fn close(queues: &[Arc<Shared>]) {
+    async fn close(queues: &[Arc<SharedQueue>]) {
         queues.iter().for_each(|queue| queue.change(|state| state.phase = state.phase.max(Phase::Closing)));
         let deadline = tokio::time::Instant::now() + Duration::from_millis(CLOSE_MS) + SYNC_LIMIT;
         for queue in queues {
-            if tokio::time::timeout_at(deadline, queue.ended()).await.is_err() {
+            if tokio::time::timeout_at(deadline, queue.wait_until_ended()).await.is_err() {
                 tracing::error!(
                     buffer = queue.name,
                     "A buffer has not closed in time, so its last records may be lost"

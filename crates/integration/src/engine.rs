@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use node::{Node, NodeEvent, Observation};
+use node::{Node, NodeEvent, ObserverHandle};
 use parking_lot::Mutex;
 use rules::{Fault, Statement};
 use tokio::sync::Notify;
@@ -39,18 +39,18 @@ use crate::definition::{Resource, Rule};
 use crate::delivery::{Delivery, Queue};
 use crate::environment::Environment;
 use crate::events::EventState;
-use crate::source::{Report, Sources};
-use host::{EventHost, Memories};
+use crate::source::{SourceReport, Sources};
+use host::{EventHost, KeyValueStores};
 use preview::Previewer;
 use resource::{CHECK_INTERVAL, RunningResource};
-use rule::{Builder, RunningRule};
+use rule::{RuleBuilder, RunningRule};
 use rule_set::RuleSet;
-use runner::Runner;
+use runner::RuleRunner;
 
-pub use check::{Invalid, check_change, check_resource, check_rule};
+pub use check::{InvalidRule, check_resource, check_resource_change, check_rule};
 pub use failed_sql::SQL_BUFFER;
 pub use preview::{ActionPreview, Sent};
-pub use sample::sample;
+pub use sample::capture_event;
 pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
 
 pub const PLUGIN: &str = "emqx_rule_engine";
@@ -59,33 +59,33 @@ pub struct Engine {
     node: Arc<Node>,
     delivery: Delivery,
     publisher: node::Publisher,
-    memories: Memories,
+    memories: KeyValueStores,
     pub(crate) sources: Sources,
-    /// Locked during a change. `None` while no rule is enabled.
-    observation: tokio::sync::Mutex<Option<Observation<Runner>>>,
-    running: Mutex<Running>,
+    /// The registration of the rule runner on the shards. It is locked during a change, and `None` while no rule is enabled.
+    observation: tokio::sync::Mutex<Option<ObserverHandle<RuleRunner>>>,
+    running: Mutex<RunningState>,
     has_changed: Notify,
-    /// The node has lost its data since the last list of rules.
+    /// Whether the data of the node was wiped since the last list of rules was applied.
     was_wiped: Arc<AtomicBool>,
-    /// Ends when the buffers of the former cluster's rules are deleted, with the number of their records.
+    /// The task that deletes the buffers of the former cluster's rules. It returns the number of dropped records.
     leftovers: Mutex<Option<JoinHandle<u64>>>,
 }
 
-/// The reason for which rules may be missing from a new list.
+/// The reason why rules are missing from a new list of rules.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Removal {
+enum RemovalReason {
     ByOperator,
     /// The node has left its cluster, or has joined one.
     WithCluster,
 }
 
 #[derive(Default)]
-struct Running {
+struct RunningState {
     rules: BTreeMap<String, Arc<RunningRule>>,
     resources: BTreeMap<String, RunningResource>,
 }
 
-impl Running {
+impl RunningState {
     fn is_idle(&self) -> bool {
         self.rules.is_empty() && self.resources.values().all(|resource| resource.is_open)
     }
@@ -97,7 +97,7 @@ impl Engine {
             node: node.clone(),
             delivery: delivery.clone(),
             publisher: node.publisher(),
-            memories: Memories::new(),
+            memories: KeyValueStores::new(),
             sources: Sources::new(node, delivery),
             observation: Default::default(),
             running: Mutex::default(),
@@ -106,8 +106,10 @@ impl Engine {
             leftovers: Mutex::default(),
         });
         let was_wiped = engine.was_wiped.clone();
-        node.watch(move |event| _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed));
-        tokio::task::spawn_local(engine.clone().maintain());
+        node.watch_events(move |event| {
+            _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed)
+        });
+        tokio::task::spawn_local(engine.clone().run_maintenance());
         engine
     }
 
@@ -117,29 +119,29 @@ impl Engine {
         environment
     }
 
-    /// Replaces all rules and resources, and returns when the shards use them. Unchanged ones go on untouched. A disabled rule still
-    /// sends the records that wait, and so do all rules while the plugin is unloaded.
+    /// Replaces all rules and resources, and returns when the shards use them. Unchanged rules and resources keep running. A
+    /// disabled rule still sends its buffered records, and so do all rules while the plugin is unloaded.
     pub async fn apply(&self, rules: Vec<Rule>, resources: Vec<Resource>) {
         let was_wiped = self.was_wiped.swap(false, Ordering::Relaxed);
-        let removal = if was_wiped { Removal::WithCluster } else { Removal::ByOperator };
-        self.change(removal, |_| (rules, resources)).await;
+        let removal = if was_wiped { RemovalReason::WithCluster } else { RemovalReason::ByOperator };
+        self.reconfigure(removal, |_| (rules, resources)).await;
     }
 
-    /// Waits until the rules that the node has lost with its cluster have sent their last records, and returns the number of the rest.
+    /// Waits until the rules of the node's former cluster have finished sending. Returns the number of records left unsent.
     pub async fn records_lost_with_cluster(&self) -> u64 {
         let Some(deletion) = self.leftovers.lock().take() else { return 0 };
         deletion.await.unwrap_or(0)
     }
 
-    /// The number of records that wait in the memory or on the disk of this node alone.
-    pub fn own_records(&self) -> u64 {
+    /// The number of buffered records that exist only on this node, in memory or on disk.
+    pub fn unreplicated_record_count(&self) -> u64 {
         let rules: Vec<_> = self.running.lock().rules.values().cloned().collect();
         let queues = rules.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue);
-        queues.filter(|queue| queue.buffer().is_none()).map(|queue| queue.metrics().queued).sum()
+        queues.filter(|queue| queue.replicated_buffer().is_none()).map(|queue| queue.metrics().queued).sum()
     }
 
-    /// Deletes the buffers in the Raft log of all actions of a rule but the `kept` ones. Only an operator's request may cause this: a node
-    /// also loses its rules when it changes its cluster.
+    /// Deletes the Raft log buffers of a rule's actions, except for the actions in `kept`. Call this only at an operator's
+    /// request, because a node also loses its rules when it changes its cluster.
     pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {
         let id = rule_id.to_owned();
         let keeps_failed_sql = self.rule(rule_id).is_some_and(|rule| rule.failed_sql.is_some());
@@ -160,12 +162,12 @@ impl Engine {
 
     /// Closes the connections of a resource, reads its files again, and checks it. `None` if there is no such resource.
     pub async fn reconnect(&self, id: &str) -> Option<ResourceStatus> {
-        self.reopen(id).await;
+        self.reopen_resource(id).await;
         let health = self.running.lock().resources.get(id)?.health.clone();
         self.delivery.spawn(async move { health.check().await }).await.ok()
     }
 
-    /// Checks a resource now.
+    /// Runs a health check of a resource now, and returns its status.
     pub async fn resource_status(&self, id: &str) -> Option<ResourceStatus> {
         let health = self.running.lock().resources.get(id)?.health.clone();
         Some(health.status(&self.delivery).await)
@@ -177,23 +179,23 @@ impl Engine {
             .lock()
             .resources
             .iter()
-            .map(|(id, resource)| (id.clone(), resource.health.last()))
+            .map(|(id, resource)| (id.clone(), resource.health.last_status()))
             .collect()
     }
 
-    /// The answer to the poll of a peer. It has the demand if the peer knows one with another digest.
-    pub fn source_report(&self, id: &str, known: Option<u64>) -> Report {
-        self.sources.inlet(id).map(|inlet| inlet.report(known)).unwrap_or_default()
+    /// Answers a peer that polls a source. Includes the wanted topic filters if `known` differs from their current digest.
+    pub fn source_report(&self, id: &str, known: Option<u64>) -> SourceReport {
+        self.sources.channel(id).map(|channel| channel.report(known)).unwrap_or_default()
     }
 
-    /// Tries a resource that is not stored.
+    /// Tests the connection of a resource without storing the resource.
     pub async fn test_resource(&self, resource: &Resource) -> Result<(), String> {
         let sink = resource::open(resource, &self.environment())?;
         self.delivery.spawn(async move { sink.check().await }).await.map_err(|_| "the node stops")?
     }
 
-    /// Runs the statement of a rule on an example event with the columns of `ctx`. Returns its result as JSON, and the records that
-    /// the actions would send. Nothing is sent, and running rules do not see the values that it stores.
+    /// Runs the statement of a rule on an example event with the columns of `ctx`. Returns its result as JSON, and the
+    /// records that the actions would send. Nothing is sent, and running rules do not see the values that the test stores.
     pub fn test_rule(
         &self,
         statement: &Statement,
@@ -205,8 +207,9 @@ impl Engine {
             running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
         };
         let previewer = Previewer { environment: self.environment(), resource: &resource };
-        let mut host = EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() };
-        statement.test_with(ctx, &mut host, |columns, results| previewer.rule(rule, columns, results))
+        let mut host =
+            EventHost { node: &self.node.name, client_id: "", memories: &mut KeyValueStores::new() };
+        statement.test_with(ctx, &mut host, |columns, results| previewer.preview_rule(rule, columns, results))
     }
 
     pub fn statement(&self, rule_id: &str) -> Option<Arc<Statement>> {
@@ -222,7 +225,7 @@ impl Engine {
         self.queues(rule_id).iter().for_each(|(_, queue)| queue.reset_metrics());
     }
 
-    /// The queues of a rule, with the ids of their actions. That for its failed SQL has an empty id.
+    /// The queues of a rule, with the ids of their actions. The queue for events on which the SQL failed has an empty id.
     pub fn queues(&self, rule_id: &str) -> Vec<(String, Queue)> {
         let Some(rule) = self.rule(rule_id) else { return Vec::new() };
         rule.all_actions()
@@ -235,8 +238,8 @@ impl Engine {
         self.running.lock().rules.get(id).cloned()
     }
 
-    async fn reopen(&self, id: &str) {
-        self.change(Removal::ByOperator, |Running { rules, resources }| {
+    async fn reopen_resource(&self, id: &str) {
+        self.reconfigure(RemovalReason::ByOperator, |RunningState { rules, resources }| {
             let all = resources.values().map(|resource| resource.definition.clone()).collect();
             resources.remove(id);
             (rules.values().map(|rule| rule.definition.clone()).collect(), all)
@@ -244,10 +247,10 @@ impl Engine {
         .await;
     }
 
-    async fn change(
+    async fn reconfigure(
         &self,
-        removal: Removal,
-        wanted: impl FnOnce(&mut Running) -> (Vec<Rule>, Vec<Resource>),
+        removal: RemovalReason,
+        wanted: impl FnOnce(&mut RunningState) -> (Vec<Rule>, Vec<Resource>),
     ) {
         let mut observation = self.observation.lock().await;
         let (retired, set) = {
@@ -261,16 +264,16 @@ impl Engine {
             _ if set.rules.is_empty() => *observation = None,
             Some(observation) => observation.update(|runner| runner.replace_rules(set)),
             None => {
-                let runner = Runner::new(set, EventState::new(&self.node.name), &self.memories);
-                *observation = Some(self.node.observe(runner));
+                let runner = RuleRunner::new(set, EventState::new(&self.node.name), &self.memories);
+                *observation = Some(self.node.add_observer(runner));
             }
         }
         self.node.query(|_| ()).await;
-        // A queue that a new version of its action has taken over ignores this.
+        // Deletes the queues of the old rules. A queue that a new version of its action has taken over ignores the deletion.
         let queues = retired
             .iter()
             .flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql));
-        if removal == Removal::ByOperator {
+        if removal == RemovalReason::ByOperator {
             return queues.for_each(|queue| queue.delete());
         }
         let deletions: Vec<_> = queues.map(|queue| queue.drain_and_delete()).collect();
@@ -278,8 +281,8 @@ impl Engine {
             .then(|| self.delivery.spawn(async { join_all(deletions).await.into_iter().sum::<u64>() }));
     }
 
-    /// Returns the ids of the resources that are new, changed or gone.
-    fn replace_resources(&self, running: &mut Running, resources: Vec<Resource>) -> BTreeSet<String> {
+    /// Replaces the running resources, and returns the ids of those that were added, changed or removed.
+    fn replace_resources(&self, running: &mut RunningState, resources: Vec<Resource>) -> BTreeSet<String> {
         let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
         for new in resources {
             let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
@@ -293,11 +296,12 @@ impl Engine {
                         self.node.control.clone(),
                     )
                 });
-            resource
-                .switch_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
+            resource.start_or_stop_source(
+                self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources),
+            );
             running.resources.insert(new.id, resource);
         }
-        before.keys().filter_map(|id| self.sources.inlet(id)).for_each(|inlet| inlet.mark_deleted());
+        before.keys().filter_map(|id| self.sources.channel(id)).for_each(|channel| channel.mark_deleted());
         changed.extend(before.into_keys());
         changed
     }
@@ -305,12 +309,12 @@ impl Engine {
     /// Returns the rules that were replaced or deleted.
     fn replace_rules(
         &self,
-        running: &mut Running,
+        running: &mut RunningState,
         rules: Vec<Rule>,
         changed: &BTreeSet<String>,
     ) -> Vec<Arc<RunningRule>> {
         let Engine { delivery, publisher, memories, .. } = self;
-        let builder = Builder {
+        let builder = RuleBuilder {
             resources: &running.resources,
             environment: &self.environment(),
             delivery,
@@ -324,15 +328,16 @@ impl Engine {
                 && !new.all_actions().filter_map(|action| action.resource()).any(|id| changed.contains(id));
             let same = if is_same { before.remove(&id) } else { None };
             if let Some(old) = before.get(&id) {
-                old.note_changes(&new, changed);
+                old.resolve_errors_of_changed(&new, changed);
             }
-            let rule = same.unwrap_or_else(|| Arc::new(builder.rule(new, before.get(&id).map(|old| &**old))));
+            let rule =
+                same.unwrap_or_else(|| Arc::new(builder.build_rule(new, before.get(&id).map(|old| &**old))));
             running.rules.insert(id, rule);
         }
         before.into_values().collect()
     }
 
-    fn rule_set(&self, running: &Running) -> RuleSet {
+    fn rule_set(&self, running: &RunningState) -> RuleSet {
         let settings = self.node.settings();
         let is_loaded = settings.modules.plugins.is_on(PLUGIN);
         RuleSet::new(
@@ -341,8 +346,8 @@ impl Engine {
         )
     }
 
-    /// Updates the rates, and opens resources whose files were missing. It sleeps while there is neither.
-    async fn maintain(self: Arc<Self>) {
+    /// Updates the rates of rules, and reopens resources whose files were missing. Sleeps while there is no such work.
+    async fn run_maintenance(self: Arc<Self>) {
         let mut last_attempt = Instant::now();
         loop {
             while self.running.lock().is_idle() {
@@ -356,11 +361,11 @@ impl Engine {
                 .rules
                 .values()
                 .flat_map(|rule| rule.all_counters())
-                .for_each(|counters| counters.tick(seconds));
+                .for_each(|counters| counters.update_rate(seconds));
             if last_attempt.elapsed() >= CHECK_INTERVAL {
                 last_attempt = Instant::now();
                 for id in self.repaired_resources() {
-                    self.reopen(&id).await;
+                    self.reopen_resource(&id).await;
                 }
             }
         }

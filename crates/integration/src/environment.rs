@@ -1,4 +1,4 @@
-//! The facts about its node that a sink needs, and the files of its TLS.
+//! The information that a sink needs about its node, and the handling of its TLS files.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use config::BackEndTls;
 use serde_json::Value;
 
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 
 /// The fields that [`Environment::tls`] reads.
 pub const CACERTFILE: Field = Field::new(
     "cacertfile",
-    Kind::File,
+    FieldKind::File,
     ["CA certificate", "CA 证书"],
     [
         "The authorities that the server's certificate is checked against. Empty: those of the system.",
@@ -22,7 +22,7 @@ pub const CACERTFILE: Field = Field::new(
 .default("");
 pub const CERTFILE: Field = Field::new(
     "certfile",
-    Kind::File,
+    FieldKind::File,
     ["Client certificate", "客户端证书"],
     [
         "The certificate of this node, if the server asks for one.",
@@ -32,21 +32,21 @@ pub const CERTFILE: Field = Field::new(
 .default("");
 pub const KEYFILE: Field = Field::new(
     "keyfile",
-    Kind::File,
+    FieldKind::File,
     ["Client key", "客户端私钥"],
     ["The private key of the client certificate.", "客户端证书的私钥。"],
 )
 .default("");
 pub const VERIFY: Field = Field::new(
     "verify",
-    Kind::Flag,
+    FieldKind::Flag,
     ["Verify the server", "校验服务器"],
     ["Checks the certificate and the name of the server.", "校验服务器的证书和名称。"],
 )
 .default("false");
 pub const SERVER_NAME: Field = Field::new(
     "server_name_indication",
-    Kind::Text,
+    FieldKind::Text,
     ["Server name (SNI)", "服务器名称 (SNI)"],
     [
         "The name in the TLS handshake, or `disable`. Empty: the host of the address.",
@@ -54,12 +54,12 @@ pub const SERVER_NAME: Field = Field::new(
     ],
 );
 
-/// Given to a resource or an action while it is opened. Uploaded files are on disk only as long as this value lives, so a sink reads
-/// them at once.
+/// The node information that is passed to a resource or an action while it is opened. Uploaded files are deleted from disk
+/// when this value is dropped, so a sink must read them immediately.
 pub struct Environment {
-    /// `Name@Host`.
+    /// The node name, in the form `Name@Host`.
     pub node: String,
-    /// The node runs, and has no Raft log that takes records.
+    /// True if the node is running, but has no Raft log that can store records.
     pub lacks_log: bool,
     pub data_dir: PathBuf,
     uploads: PathBuf,
@@ -76,20 +76,20 @@ impl Environment {
         }
     }
 
-    /// Reads the fields of TLS.
+    /// Reads the TLS settings from the configuration of a resource.
     pub fn tls(&self, config: &Params) -> Result<BackEndTls, String> {
         let name = Some(config.text(SERVER_NAME.name).trim()).filter(|name| !matches!(*name, "" | "auto"));
         Ok(BackEndTls {
-            cacertfile: self.file(config, CACERTFILE.name)?,
-            certfile: self.file(config, CERTFILE.name)?,
-            keyfile: self.file(config, KEYFILE.name)?,
+            cacertfile: self.file_path(config, CACERTFILE.name)?,
+            certfile: self.file_path(config, CERTFILE.name)?,
+            keyfile: self.file_path(config, KEYFILE.name)?,
             verify: config.flag(VERIFY.name),
             server_name_indication: name.map(str::to_owned),
         })
     }
 
-    /// Returns the path of a file field; `None` if the field is empty.
-    fn file(&self, config: &Params, name: &str) -> Result<Option<PathBuf>, String> {
+    /// Returns the path for a file field, and first writes uploaded content to disk. `None` if the field is empty.
+    fn file_path(&self, config: &Params, name: &str) -> Result<Option<PathBuf>, String> {
         let upload = config.0.get(name).and_then(|value| value.get("file")).and_then(Value::as_str);
         let Some(content) = upload.filter(|content| !content.is_empty()) else {
             return Ok(Some(config.text(name).trim()).filter(|path| !path.is_empty()).map(PathBuf::from));

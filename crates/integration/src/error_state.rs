@@ -1,11 +1,11 @@
-//! The time of the last error of a rule, an action or a buffer, and whether its cause is mended.
+//! The time of the last error of a rule, an action or a buffer, and whether that error is resolved.
 
 use mqtt::Epoch;
 use pipeline::OutcomeTimes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// An error counts for at least so long. Otherwise the successes of other devices would hide one that keeps failing.
+/// Minimum time for which an error stays active. Otherwise the successes of other devices would hide a failing device.
 const RECENT_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,7 +26,8 @@ impl ErrorState {
         ErrorState { last_error_at, mended_at, has_error }
     }
 
-    /// Adds another part of the same action. A later success of one part mends the error of the other.
+    /// Merges the state of another part of the same action. A later success in either part resolves an error of the other
+    /// part.
     pub(crate) fn merge(&mut self, other: ErrorState, now: Epoch) {
         let lasts = |own: &ErrorState, other: &ErrorState| {
             own.has_error && (other.mended_at <= own.last_error_at || is_recent(own.last_error_at, now))
@@ -54,13 +55,13 @@ mod tests {
             state.has_error
         };
         assert!(!has_error(times, other, 0));
-        times.note_success(Epoch(1_000));
-        times.note_error(Epoch(1_000));
-        other.note_success(Epoch(999));
+        times.record_success(Epoch(1_000));
+        times.record_error(Epoch(1_000));
+        other.record_success(Epoch(999));
         assert!(has_error(times, other, 900_000));
-        other.note_success(Epoch(1_001));
+        other.record_success(Epoch(1_001));
         assert_eq!([5_999, 6_000].map(|now| has_error(times, other, now)), [true, false]);
-        times.note_success(Epoch(1_000));
+        times.record_success(Epoch(1_000));
         assert!(!has_error(times, OutcomeTimes::default(), 6_000));
     }
 }

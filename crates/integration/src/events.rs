@@ -10,12 +10,12 @@ pub(crate) mod tests;
 use broker::{Event, EventKind};
 use rules::EventType;
 
-pub use columns::{EventColumns, is_sys, proto_ver, publisher_id, without_group};
-pub use publishers::Publisher;
-pub use state::{EventState, message_drop_word};
+pub use columns::{EventColumns, is_sys, proto_ver, publisher_id, strip_share_prefix};
+pub use publishers::PublisherInfo;
+pub use state::{EventState, message_drop_reason};
 
-/// The kinds that an observer selects for the events of a type. [`event_type`] tells which of their events have it.
-pub fn kinds(event: EventType) -> &'static [EventKind] {
+/// The broker event kinds that an observer must select to get a rule event type. [`event_type`] then filters the events.
+pub fn event_kinds(event: EventType) -> &'static [EventKind] {
     use EventKind::*;
     match event {
         EventType::MessagePublish => &[Published],
@@ -33,23 +33,23 @@ pub fn kinds(event: EventType) -> &'static [EventKind] {
     }
 }
 
-/// True if the events of a type are complete only when [`EventState::note`] gets all published messages.
+/// True if events of this type need publisher details, so that [`EventState::record_publisher`] must see every PUBLISH.
 pub fn needs_publishers(event: EventType) -> bool {
     matches!(event, EventType::MessageDelivered | EventType::MessageAcked | EventType::DeliveryDropped)
 }
 
-/// `None` if rules have no such event.
+/// Maps a broker event to its rule event type. Returns `None` if rules have no such event.
 pub fn event_type(event: &Event<'_>) -> Option<EventType> {
     Some(match *event {
         Event::Published { .. } => EventType::MessagePublish,
         Event::Delivered { .. } => EventType::MessageDelivered,
         Event::Acknowledged { .. } => EventType::MessageAcked,
-        Event::Dropped { message: Some(_), reason, .. } if message_drop_word(reason).is_some() => {
+        Event::Dropped { message: Some(_), reason, .. } if message_drop_reason(reason).is_some() => {
             EventType::MessageDropped
         }
         Event::Dropped { client: Some(_), message: Some(_), reason, .. }
         | Event::DroppedOnDisk { reason, .. } => {
-            columns::delivery_drop_word(reason).map(|_| EventType::DeliveryDropped)?
+            columns::delivery_drop_reason(reason).map(|_| EventType::DeliveryDropped)?
         }
         Event::Connected { .. } => EventType::ClientConnected,
         Event::Disconnected { .. } => EventType::ClientDisconnected,

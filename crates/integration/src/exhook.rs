@@ -1,5 +1,5 @@
-//! The plugin `emqx_exhook`: gRPC servers that hear events, and decide about logins, the ACL and messages (ADR 0040). This file loads
-//! and unloads the servers. All calls run on the thread `sinks`.
+//! The plugin `emqx_exhook`: gRPC servers that receive events, and decide on authentication, authorization and messages (ADR
+//! 0040). This file loads and unloads the servers. All calls run on the thread `sinks`.
 
 mod chain;
 mod health;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use node::shard::message::ShardCommand;
-use node::{Node, Observation};
+use node::{Node, ObserverHandle};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,17 +26,17 @@ use tokio::time::{sleep, timeout};
 
 use crate::delivery::{Delivery, QueueMetrics, QueueOptions};
 use crate::events::EventState;
-use chain::{Chain, Member};
+use chain::{EnabledServer, HookChain};
 use hooks::Hook;
 use observer::HookObserver;
-use requests::Requests;
+use requests::RequestEncoder;
 use server::Server;
 
 /// Memory for the notifications that wait for one server.
 const BUFFER_BYTES_MAX: u64 = 64 << 20;
-/// The first wait before a server is loaded again. It grows by a quarter each time, up to `exhook.auto_reconnect`.
+/// The initial back-off before loading a server again. It grows by a quarter each time, up to `exhook.auto_reconnect`.
 const RECONNECT_MIN: Duration = Duration::from_millis(250);
-/// Time for the last notifications of a server, and again for its `OnProviderUnloaded`.
+/// Timeout for sending the last notifications to a server. Its `OnProviderUnloaded` call has the same timeout.
 const UNLOAD_LIMIT: Duration = Duration::from_secs(3);
 /// Shortest time between two changes of an alarm.
 const ALARM_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ExHook {
     node: Arc<Node>,
     delivery: Delivery,
-    requests: Arc<Requests>,
+    requests: Arc<RequestEncoder>,
     state: Mutex<State>,
     /// Held during a change, so that changes do not overlap.
     changing: tokio::sync::Mutex<()>,
@@ -53,17 +53,17 @@ pub struct ExHook {
 
 #[derive(Default)]
 struct State {
-    /// `None`: the plugin is off.
-    setup: Option<Setup>,
+    /// The settings of the plugin, or `None` if the plugin is off.
+    setup: Option<ExHookSetup>,
     /// The enabled servers, and the tasks that watch them, by name.
-    members: BTreeMap<String, Member>,
+    members: BTreeMap<String, EnabledServer>,
     tasks: BTreeMap<String, JoinHandle<()>>,
-    observation: Option<Observation<HookObserver>>,
+    observation: Option<ObserverHandle<HookObserver>>,
 }
 
-/// Settings that have been checked.
+/// The validated settings of the plugin `emqx_exhook`.
 #[derive(Clone)]
-pub struct Setup {
+pub struct ExHookSetup {
     servers: Vec<Arc<Server>>,
     denies_on_failure: bool,
     auto_reconnect: Option<Duration>,
@@ -92,7 +92,7 @@ impl ExHook {
         let plugin = ExHook {
             node: node.clone(),
             delivery: delivery.clone(),
-            requests: Arc::new(Requests::new(&node.name, &settings.cluster.name)),
+            requests: Arc::new(RequestEncoder::new(&node.name, &settings.cluster.name)),
             state: Mutex::default(),
             changing: Default::default(),
         };
@@ -101,22 +101,22 @@ impl ExHook {
         Ok(Arc::new(plugin))
     }
 
-    /// Loads the servers of the start. Clients must not connect before.
+    /// Loads the servers that are configured when the node starts. Clients must not connect before this has finished.
     pub async fn load(self: &Arc<Self>) {
         if self.state.lock().setup.is_some() {
-            self.change(|plugin| async move {
+            self.run_change(|plugin| async move {
                 let setup = plugin.state.lock().setup.clone();
-                plugin.replace(setup).await;
+                plugin.replace_servers(setup).await;
             })
             .await;
         }
     }
 
-    /// Reads the certificate files for [`ExHook::apply`]. Returns `None` if the plugin is off.
+    /// Validates the settings and reads the certificate files for [`ExHook::apply`]. Returns `None` if the plugin is off.
     ///
     /// # Errors
-    /// The server whose settings cannot be used, and the cause.
-    pub fn prepare(&self, settings: &config::Settings) -> Result<Option<Setup>, String> {
+    /// The settings of a server cannot be used. The error names the server and the cause.
+    pub fn prepare(&self, settings: &config::Settings) -> Result<Option<ExHookSetup>, String> {
         let Some(settings) = &settings.exhook else { return Ok(None) };
         self.node.shared.access_control.prepare_hook()?;
         let mut servers = Vec::new();
@@ -127,7 +127,7 @@ impl ExHook {
             }
             servers.push(Arc::new(server));
         }
-        Ok(Some(Setup {
+        Ok(Some(ExHookSetup {
             servers,
             denies_on_failure: settings.denies_on_failure,
             auto_reconnect: settings.auto_reconnect,
@@ -135,19 +135,19 @@ impl ExHook {
     }
 
     /// Loads or reloads the plugin; `None` unloads it. Returns when each server has answered or failed once.
-    pub async fn apply(self: &Arc<Self>, setup: Option<Setup>) {
+    pub async fn apply(self: &Arc<Self>, setup: Option<ExHookSetup>) {
         if setup.is_some() || self.state.lock().setup.is_some() {
-            self.change(|plugin| async move { plugin.replace(setup).await }).await;
+            self.run_change(|plugin| async move { plugin.replace_servers(setup).await }).await;
         }
     }
 
-    /// Enables a server of the settings, and tries to load it unless it is active.
+    /// Enables a configured server, and tries to load its hooks unless it is already active.
     pub async fn enable(self: &Arc<Self>, name: String) {
-        self.change(|plugin| async move {
+        self.run_change(|plugin| async move {
             let is_active = plugin.state.lock().members.get(&name).is_some_and(|it| it.hooks.is_some());
             if let Some(server) = plugin.server(&name).filter(|_| !is_active) {
-                let member = plugin.open(server).await;
-                plugin.install(|state| plugin.add(state, member)).await;
+                let member = plugin.open_server(server).await;
+                plugin.update_and_install(|state| plugin.add_server(state, member)).await;
             }
         })
         .await;
@@ -155,15 +155,16 @@ impl ExHook {
 
     /// Takes a server out of use until it is enabled, or the plugin is loaded again.
     pub async fn disable(self: &Arc<Self>, name: String) {
-        self.change(|plugin| async move {
-            if let Some(member) = plugin.install(|state| plugin.remove(state, &name)).await {
+        self.run_change(|plugin| async move {
+            if let Some(member) = plugin.update_and_install(|state| plugin.remove_server(state, &name)).await
+            {
                 plugin.unload(&member).await;
             }
         })
         .await;
     }
 
-    /// `None` if the plugin is off.
+    /// The status of each hook server, or `None` if the plugin is off.
     pub fn status(&self) -> Option<Vec<HookServerStatus>> {
         let state = self.state.lock();
         Some(
@@ -177,7 +178,7 @@ impl ExHook {
         )
     }
 
-    /// The calls by the names of their metrics.
+    /// The number of calls per server and hook, by metric name.
     pub fn counters(&self) -> Vec<(String, u64)> {
         let of_server = |HookServerStatus { name, calls, .. }| {
             calls.into_iter().map(move |(hook, count)| (format!("exhook.{name}.{hook}"), count))
@@ -189,8 +190,9 @@ impl ExHook {
         self.state.lock().setup.as_ref()?.servers.iter().find(|server| server.name == name).cloned()
     }
 
-    /// Runs a change on the thread of the connections. It is completed even if the caller gives up.
-    async fn change<F: Future<Output = ()> + Send + 'static>(
+    /// Runs a change on the thread `sinks`, which owns the connections. The change completes even if the caller is
+    /// cancelled.
+    async fn run_change<F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         change: impl FnOnce(Arc<ExHook>) -> F,
     ) {
@@ -202,35 +204,37 @@ impl ExHook {
         let _ = task.await;
     }
 
-    /// The earlier servers decide until the new ones are loaded, so that no client passes unchecked in between.
-    async fn replace(self: &Arc<Self>, setup: Option<Setup>) {
+    /// Replaces all servers. The old servers stay in use until the new servers are loaded, so that no client passes
+    /// unchecked.
+    async fn replace_servers(self: &Arc<Self>, setup: Option<ExHookSetup>) {
         let servers = setup.as_ref().map(|setup| setup.servers.clone()).unwrap_or_default();
-        let earlier: Vec<Member> = self.state.lock().members.values().cloned().collect();
-        // The last call that a remaining server gets must be `OnProviderLoaded`.
+        let earlier: Vec<EnabledServer> = self.state.lock().members.values().cloned().collect();
+        // A server that stays is unloaded first, so that the last call that it gets is `OnProviderLoaded`.
         let (staying, leaving): (Vec<_>, Vec<_>) =
             earlier.iter().partition(|old| servers.iter().any(|new| new.url == old.server.url));
         join_all(staying.into_iter().map(|member| self.unload(member))).await;
-        let opened = join_all(servers.into_iter().map(|server| self.open(server))).await;
-        self.install(|state| {
+        let opened = join_all(servers.into_iter().map(|server| self.open_server(server))).await;
+        self.update_and_install(|state| {
             state.setup = setup;
-            earlier.iter().for_each(|member| drop(self.remove(state, &member.server.name)));
-            opened.into_iter().for_each(|member| self.add(state, member));
+            earlier.iter().for_each(|member| drop(self.remove_server(state, &member.server.name)));
+            opened.into_iter().for_each(|member| self.add_server(state, member));
         })
         .await;
         join_all(leaving.into_iter().map(|member| self.unload(member))).await;
     }
 
-    /// Tries once to load a server. One that is down during a reload keeps its hooks.
-    async fn open(&self, server: Arc<Server>) -> Member {
-        let hooks = server.load(&self.requests.loaded(self.node.uptime().await)).await.or_else(|| {
-            self.state
-                .lock()
-                .members
-                .get(&server.name)
-                .filter(|old| old.server.url == server.url)?
-                .hooks
-                .clone()
-        });
+    /// Tries once to load the hooks of a server. A server that is down during a reload keeps its previous hooks.
+    async fn open_server(&self, server: Arc<Server>) -> EnabledServer {
+        let hooks =
+            server.load(&self.requests.provider_loaded(self.node.uptime().await)).await.or_else(|| {
+                self.state
+                    .lock()
+                    .members
+                    .get(&server.name)
+                    .filter(|old| old.server.url == server.url)?
+                    .hooks
+                    .clone()
+            });
         let options = QueueOptions {
             batch_size: 1,
             bytes_max: BUFFER_BYTES_MAX,
@@ -241,10 +245,10 @@ impl ExHook {
             ..QueueOptions::default()
         };
         let queue = self.delivery.open(&format!("exhook:{}", server.name), options, server.clone());
-        Member { server, hooks, notifications: queue.expect("a queue in memory shares no directory") }
+        EnabledServer { server, hooks, notifications: queue.expect("a queue in memory shares no directory") }
     }
 
-    async fn unload(&self, member: &Member) {
+    async fn unload(&self, member: &EnabledServer) {
         let sent = async {
             while member.notifications.metrics().queued > 0 && member.server.error().is_none() {
                 sleep(Duration::from_millis(10)).await;
@@ -252,34 +256,34 @@ impl ExHook {
         };
         if member.hooks.is_some() {
             let _ = timeout(UNLOAD_LIMIT, sent).await;
-            let _ = timeout(UNLOAD_LIMIT, member.server.unload(&self.requests.unloaded())).await;
+            let _ = timeout(UNLOAD_LIMIT, member.server.unload(&self.requests.provider_unloaded())).await;
         }
     }
 
-    fn add(self: &Arc<Self>, state: &mut State, member: Member) {
+    fn add_server(self: &Arc<Self>, state: &mut State, member: EnabledServer) {
         let (plugin, server, name) = (self.clone(), member.server.clone(), member.server.name.clone());
         let wait_max = state.setup.as_ref().and_then(|setup| setup.auto_reconnect);
-        self.remove(state, &name);
+        self.remove_server(state, &name);
         let watch = async move {
-            join(plugin.keep_alarm(&server), plugin.keep_loaded(&server, wait_max)).await;
+            join(plugin.maintain_alarm(&server), plugin.reload_on_disconnect(&server, wait_max)).await;
         };
         state.tasks.insert(name.clone(), self.delivery.spawn(watch));
         state.members.insert(name, member);
     }
 
-    fn remove(&self, state: &mut State, name: &str) -> Option<Member> {
+    fn remove_server(&self, state: &mut State, name: &str) -> Option<EnabledServer> {
         state.tasks.remove(name)?.abort();
-        self.node.control.deactivate(&alarm_name(name));
+        self.node.control.deactivate_alarm(&alarm_name(name));
         state.members.remove(name)
     }
 
-    /// Changes the state, and returns when all shards use its servers.
-    async fn install<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    /// Changes the state, and returns when all shards use the resulting list of servers.
+    async fn update_and_install<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = {
             let state = &mut *self.state.lock();
             let result = change(state);
             let chain = state.setup.as_ref().map(|setup| {
-                Arc::new(Chain {
+                Arc::new(HookChain {
                     members: state.members.values().cloned().collect(),
                     denies_on_failure: setup.denies_on_failure,
                     requests: self.requests.clone(),
@@ -292,7 +296,7 @@ impl ExHook {
                 (Some(chain), Some(observation)) => observation.update(|observer| observer.chain = chain),
                 (chain, _) => {
                     let observer = |chain| HookObserver { chain, state: EventState::new(&self.node.name) };
-                    state.observation = chain.map(|chain| self.node.observe(observer(chain)));
+                    state.observation = chain.map(|chain| self.node.add_observer(observer(chain)));
                 }
             }
             result
@@ -301,8 +305,8 @@ impl ExHook {
         result
     }
 
-    /// Loads a server that has not been reached yet, and again after each loss of its connection.
-    async fn keep_loaded(&self, server: &Server, wait_max: Option<Duration>) {
+    /// Retries loading a server until it is reached, and loads it again after each lost connection.
+    async fn reload_on_disconnect(&self, server: &Server, wait_max: Option<Duration>) {
         let Some(wait_max) = wait_max else { return };
         loop {
             if server.error().is_none() {
@@ -312,18 +316,20 @@ impl ExHook {
             while hooks.is_none() {
                 sleep(wait).await;
                 wait = (wait + wait / 4).min(wait_max).max(RECONNECT_MIN);
-                hooks = server.load(&self.requests.loaded(self.node.uptime().await)).await;
+                hooks = server.load(&self.requests.provider_loaded(self.node.uptime().await)).await;
             }
             let _turn = self.changing.lock().await;
-            // A new snapshot empties the ACL caches of all clients.
+            // Installs only if the hooks have changed, because a new snapshot clears the ACL caches of all clients.
             if self.state.lock().members.get(&server.name).is_some_and(|member| member.hooks != hooks) {
-                self.install(|state| state.members.get_mut(&server.name).map(|member| member.hooks = hooks))
-                    .await;
+                self.update_and_install(|state| {
+                    state.members.get_mut(&server.name).map(|member| member.hooks = hooks)
+                })
+                .await;
             }
         }
     }
 
-    async fn keep_alarm(&self, server: &Server) {
+    async fn maintain_alarm(&self, server: &Server) {
         let (Server { name, url, .. }, alarm) = (server, alarm_name(&server.name));
         loop {
             match server.error() {
@@ -335,7 +341,7 @@ impl ExHook {
                         message,
                     );
                 }
-                None => self.node.control.deactivate(&alarm),
+                None => self.node.control.deactivate_alarm(&alarm),
             }
             sleep(ALARM_INTERVAL).await;
             server.error_changed.notified().await;
@@ -347,7 +353,7 @@ fn alarm_name(server: &str) -> String {
     format!("hook_server_down/{server}")
 }
 
-fn status(server: &Server, member: Option<&Member>) -> HookServerStatus {
+fn status(server: &Server, member: Option<&EnabledServer>) -> HookServerStatus {
     let hooks = member.and_then(|member| member.hooks.as_ref()).map(|hooks| &hooks.0);
     let counts = Hook::ALL.iter().map(|hook| (hook, server.counts[*hook as usize].load(Ordering::Relaxed)));
     let used =

@@ -1,9 +1,9 @@
-//! The kind of an error of a server, which decides the advice for the operator. It decides about no record.
+//! Classifies the errors of external servers, to choose the advice for the operator. This does not affect delivery.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Parts of the errors with which servers refuse an account, in lower case.
+/// Lower-case substrings of the error texts with which servers refuse a login.
 const OF_LOGIN: &[&str] = &[
     // The clients of PostgreSQL, MySQL and Kafka.
     "refuses the login",
@@ -37,7 +37,7 @@ const OF_LOGIN: &[&str] = &[
     "answer is 401",
 ];
 
-/// Parts of the errors of a connection that no server has taken or answered, in lower case.
+/// Lower-case substrings of the error texts which mean that no server accepted the connection or answered.
 const OF_NETWORK: &[&str] = &[
     "cannot be reached",
     "connection refused",
@@ -66,8 +66,8 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// Of several servers, one that refuses the login counts more than those that are away.
-    pub fn of(error: &str) -> FaultKind {
+    /// Classifies an error text. If it covers several servers, a refused login takes priority over an unreachable server.
+    pub fn from_error_text(error: &str) -> FaultKind {
         let error = error.to_ascii_lowercase();
         let has = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
         if has(OF_LOGIN) {
@@ -103,7 +103,7 @@ mod tests {
             ("MongoDB does not answer: db:1: certificate verify failed", Other),
             ("db:5432: the server is read-only", Other),
         ] {
-            assert_eq!(FaultKind::of(error), kind, "{error}");
+            assert_eq!(FaultKind::from_error_text(error), kind, "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The parameters of actions and resources. A [`Field`] declares one once: for its check, the forms of the dashboard and the reference.
+//! The parameters of actions and resources. One [`Field`] declaration serves validation, dashboard forms and the reference.
 
 use std::time::Duration;
 
@@ -9,23 +9,24 @@ use serde_json::{Map, Value};
 /// A text in English and in Chinese.
 pub type Label = [&'static str; 2];
 
-/// One parameter.
+/// The declaration of one parameter of an action or a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: FieldKind,
     pub title: Label,
     pub description: Label,
-    /// As it is typed into a form: `5s`, `8`, `true`; JSON for an object. For a required field it is only a suggestion.
+    /// The default as typed into a form: `5s`, `8`, `true`, or JSON for an object. For a required field it is only a
+    /// suggestion.
     pub default: Option<&'static str>,
     pub is_required: bool,
-    /// EMQ X 4.4 does not have it. Its default is not stored, and forms fold it away.
+    /// Marks a field that EMQ X 4.4 does not have. Its default is not stored, and forms show it in a collapsed section.
     pub is_advanced: bool,
 }
 
-/// The values that a field takes.
+/// The type of the values that a field accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FieldKind {
     Text,
     /// A text of several lines.
     LongText,
@@ -33,14 +34,15 @@ pub enum Kind {
     /// A whole number with its smallest and largest value.
     Number(u64, u64),
     Flag,
-    /// A time with its unit. A number below 100 means seconds, as in 4.2, and a larger one milliseconds.
+    /// A time with its unit. Without a unit, a number below 100 means seconds, as in EMQ X 4.2, and a larger number
+    /// milliseconds.
     Duration,
     /// A size with its unit, or a number of bytes.
     Bytes,
     Choice(&'static [&'static str]),
-    /// A number, flag or text that its action checks. The suggestions are a JSON array.
+    /// A number, flag or text that the action validates itself. The string is a JSON array of suggested values.
     Suggested(&'static str),
-    /// Names with texts.
+    /// A JSON object whose values are texts.
     Object,
     /// An array of objects with these fields.
     Rows(&'static [Field]),
@@ -49,7 +51,7 @@ pub enum Kind {
 }
 
 impl Field {
-    pub const fn new(name: &'static str, kind: Kind, title: Label, description: Label) -> Field {
+    pub const fn new(name: &'static str, kind: FieldKind, title: Label, description: Label) -> Field {
         Field { name, kind, title, description, default: None, is_required: false, is_advanced: false }
     }
 
@@ -65,53 +67,60 @@ impl Field {
         Field { is_advanced: true, ..self }
     }
 
-    /// The default in its JSON type.
+    /// The default, converted to the JSON type of the field.
     pub fn default_value(&self) -> Option<Value> {
         let text = self.default?;
         match self.kind {
-            Kind::Number(..) | Kind::Flag | Kind::Suggested(_) | Kind::Object | Kind::Rows(_) => {
-                text.parse().ok()
-            }
+            FieldKind::Number(..)
+            | FieldKind::Flag
+            | FieldKind::Suggested(_)
+            | FieldKind::Object
+            | FieldKind::Rows(_) => text.parse().ok(),
             _ => Some(text.into()),
         }
     }
 
-    /// Returns the value in its JSON type. Forms send numbers and flags as texts too. An error never quotes the value, which may be
-    /// a secret.
+    /// Validates a value and converts it to the JSON type of the field, as forms may send numbers and flags as texts. An
+    /// error never quotes the value, which may be a secret.
     fn check(&self, value: &Value) -> Result<Value, String> {
-        let (text, same) = (scalar(value), |is_valid: bool| is_valid.then(|| value.clone()));
+        let (text, same) = (scalar_to_string(value), |is_valid: bool| is_valid.then(|| value.clone()));
         let text = text.as_deref();
         let (checked, expected) = match self.kind {
-            Kind::Text | Kind::LongText | Kind::Password => (text.map(Value::from), "a text".to_owned()),
-            Kind::Number(min, max) => {
+            FieldKind::Text | FieldKind::LongText | FieldKind::Password => {
+                (text.map(Value::from), "a text".to_owned())
+            }
+            FieldKind::Number(min, max) => {
                 let number = text.and_then(|text| text.trim().parse::<u64>().ok());
                 let number = number.filter(|number| (min..=max).contains(number));
                 (number.map(Value::from), format!("a whole number from {min} to {max}"))
             }
-            Kind::Flag => (text.and_then(flag).map(Value::from), "true or false".into()),
-            Kind::Duration => {
-                // With the unit, a node of 0.3 and EMQ X 4.4 read the same time.
+            FieldKind::Flag => (text.and_then(parse_flag).map(Value::from), "true or false".into()),
+            FieldKind::Duration => {
+                // Adds the unit, so that a node of release 0.3 and EMQ X 4.4 read the same duration.
                 let with_unit = text.and_then(bare_seconds).map(|seconds| format!("{seconds}s").into());
-                let checked = with_unit.or_else(|| same(text.and_then(duration).is_some()));
+                let checked = with_unit.or_else(|| same(text.and_then(parse_duration).is_some()));
                 (checked, "a time such as 5s, up to a year".into())
             }
-            Kind::Bytes => (same(text.and_then(bytes).is_some()), "a size such as 256MB".into()),
-            Kind::Choice(words) => {
+            FieldKind::Bytes => {
+                (same(text.and_then(parse_byte_size).is_some()), "a size such as 256MB".into())
+            }
+            FieldKind::Choice(words) => {
                 let word =
                     words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
                 (word.map(|word| Value::from(*word)), format!("one of {}", words.join(", ")))
             }
-            Kind::Suggested(examples) => (same(text.is_some()), format!("a value as in {examples}")),
-            Kind::Object => {
-                let pair =
-                    |(name, value): (&String, &Value)| Some((name.clone(), Value::from(scalar(value)?)));
+            FieldKind::Suggested(examples) => (same(text.is_some()), format!("a value as in {examples}")),
+            FieldKind::Object => {
+                let pair = |(name, value): (&String, &Value)| {
+                    Some((name.clone(), Value::from(scalar_to_string(value)?)))
+                };
                 // Erlang writes an empty object as an empty array.
                 let empty = value.as_array().filter(|items| items.is_empty()).map(|_| Map::new());
                 let pairs = value.as_object().and_then(|pairs| pairs.iter().map(pair).collect());
                 (pairs.or(empty).map(Value::Object), "an object of texts".into())
             }
-            Kind::Rows(fields) => return check_rows(self.name, value, fields),
-            Kind::File => {
+            FieldKind::Rows(fields) => return check_rows(self.name, value, fields),
+            FieldKind::File => {
                 let is_upload = value.is_object() && value.get("file").is_none_or(Value::is_string);
                 (same(value.is_string() || is_upload), "a path, or an object with file and filename".into())
             }
@@ -120,7 +129,7 @@ impl Field {
     }
 }
 
-/// Forms may send the array as text, and with blank rows.
+/// Validates an array of rows. Forms may send the array as JSON text, and may include blank rows.
 fn check_rows(name: &str, value: &Value, fields: &[Field]) -> Result<Value, String> {
     let rows: Result<Vec<Params>, _> =
         value.as_str().map_or_else(|| Deserialize::deserialize(value), serde_json::from_str);
@@ -142,13 +151,16 @@ impl Params {
         self.text("delivery") == "at_least_once"
     }
 
-    /// Checks the values, and adds the defaults that are stored.
+    /// Validates the values, and adds the defaults of all fields that are not advanced.
     ///
     /// # Errors
-    /// The first field that is missing or wrong.
+    /// A field is missing or invalid. The error names the first such field.
     pub fn check<'a>(&mut self, fields: impl IntoIterator<Item = &'a Field>) -> Result<(), String> {
         for field in fields {
-            let takes_empty = matches!(field.kind, Kind::Text | Kind::LongText | Kind::Password | Kind::File);
+            let takes_empty = matches!(
+                field.kind,
+                FieldKind::Text | FieldKind::LongText | FieldKind::Password | FieldKind::File
+            );
             let given =
                 self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
             let value = match given {
@@ -164,7 +176,7 @@ impl Params {
         Ok(())
     }
 
-    /// Returns a checked copy with all defaults.
+    /// Returns a validated copy in which all defaults are filled in.
     pub fn complete<'a>(&self, fields: impl IntoIterator<Item = &'a Field>) -> Result<Params, String> {
         let mut all = self.clone();
         fields.into_iter().try_for_each(|field| all.check([&Field { is_advanced: false, ..*field }]))?;
@@ -175,9 +187,9 @@ impl Params {
         self.0.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// A number, flag or text, as text.
+    /// Returns a number, flag or text parameter as a string.
     pub fn scalar(&self, name: &str) -> String {
-        self.0.get(name).and_then(scalar).unwrap_or_default()
+        self.0.get(name).and_then(scalar_to_string).unwrap_or_default()
     }
 
     pub fn number(&self, name: &str) -> u64 {
@@ -185,15 +197,15 @@ impl Params {
     }
 
     pub fn flag(&self, name: &str) -> bool {
-        flag(&self.scalar(name)).unwrap_or_default()
+        parse_flag(&self.scalar(name)).unwrap_or_default()
     }
 
     pub fn duration(&self, name: &str) -> Duration {
-        duration(&self.scalar(name)).unwrap_or_default()
+        parse_duration(&self.scalar(name)).unwrap_or_default()
     }
 
     pub fn bytes(&self, name: &str) -> u64 {
-        bytes(&self.scalar(name)).unwrap_or_default()
+        parse_byte_size(&self.scalar(name)).unwrap_or_default()
     }
 
     pub fn rows(&self, name: &str) -> impl Iterator<Item = Params> {
@@ -214,7 +226,7 @@ impl std::fmt::Debug for Params {
     }
 }
 
-fn scalar(value: &Value) -> Option<String> {
+fn scalar_to_string(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
@@ -222,7 +234,7 @@ fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-fn flag(text: &str) -> Option<bool> {
+fn parse_flag(text: &str) -> Option<bool> {
     match text.trim() {
         "true" | "on" => Some(true),
         "false" | "off" => Some(false),
@@ -234,11 +246,11 @@ fn bare_seconds(text: &str) -> Option<f64> {
     text.trim().parse().ok().filter(|seconds| (0.001..100.0).contains(seconds))
 }
 
-fn duration(text: &str) -> Option<Duration> {
+fn parse_duration(text: &str) -> Option<Duration> {
     if let Some(seconds) = bare_seconds(text) {
         return Some(Duration::from_secs_f64(seconds));
     }
-    // Settings files have no zero with a unit, but the exports of EMQX Enterprise do.
+    // The parser for configuration files refuses zero with a unit, but exports of EMQX Enterprise contain such values.
     if matches!(text.trim(), "0ms" | "0s" | "0m" | "0h") {
         return Some(Duration::ZERO);
     }
@@ -247,7 +259,7 @@ fn duration(text: &str) -> Option<Duration> {
     time.ok().filter(|time| time.as_secs() <= 366 * 86_400)
 }
 
-fn bytes(text: &str) -> Option<u64> {
+fn parse_byte_size(text: &str) -> Option<u64> {
     config::value::byte_size(text.trim()).ok()
 }
 
@@ -257,23 +269,23 @@ mod tests {
 
     use super::*;
 
-    const fn field(name: &'static str, kind: Kind) -> Field {
+    const fn field(name: &'static str, kind: FieldKind) -> Field {
         Field::new(name, kind, ["", ""], ["", ""])
     }
 
     const FIELDS: &[Field] = &[
-        field("url", Kind::Text).required(),
-        field("pool", Kind::Number(1, 9)).default("8"),
-        field("tls", Kind::Flag),
-        field("wait", Kind::Duration).default("5s"),
-        field("method", Kind::Choice(&["GET", "PUT"])),
-        field("size", Kind::Bytes).default("1KB").advanced(),
-        field("password", Kind::Password),
+        field("url", FieldKind::Text).required(),
+        field("pool", FieldKind::Number(1, 9)).default("8"),
+        field("tls", FieldKind::Flag),
+        field("wait", FieldKind::Duration).default("5s"),
+        field("method", FieldKind::Choice(&["GET", "PUT"])),
+        field("size", FieldKind::Bytes).default("1KB").advanced(),
+        field("password", FieldKind::Password),
         field(
             "rows",
-            Kind::Rows(&[
-                field("topic", Kind::Text).required(),
-                field("qos", Kind::Number(0, 2)).default("1"),
+            FieldKind::Rows(&[
+                field("topic", FieldKind::Text).required(),
+                field("qos", FieldKind::Number(0, 2)).default("1"),
             ]),
         ),
     ];

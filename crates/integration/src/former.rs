@@ -1,6 +1,7 @@
-//! The parameters of EMQ X 4.0 to 4.4 and of EMQX Enterprise that no form declares (ADR 0068).
+//! Legacy parameters of EMQ X 4.0 to 4.4 and of EMQX Enterprise that no form declares (ADR 0068).
 //!
-//! A stored rule keeps them as they were given. They are read each time an action is compiled, and a value that does not fit is left out.
+//! A stored rule keeps these parameters unchanged. They are read each time an action is compiled; invalid values are
+//! skipped.
 
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use crate::form::{Field, Params};
 use crate::sinks::{http, influx, sql};
 use crate::{catalog, mqtt_sources};
 
-/// Names that have their effect. Each row begins with a prefix of the types that take them.
+/// The legacy parameters that are supported. Each row has a prefix of the type names, and the parameters of those types.
 const WORKING: &[(&str, &[&str])] = &[
     ("web_hook", &["method", "headers", "content_type", "path", "body", "payload_tmpl"]),
     ("data_to_webserver", &["payload_tmpl", "content_type"]),
@@ -25,11 +26,11 @@ const WORKING: &[(&str, &[&str])] = &[
     ("data_to_", &["insert_mode", "sync_timeout", "cache_mode"]),
 ];
 
-/// Tells whether a node does what a value asks for, although it does not read it.
-type IsMet = fn(&Value) -> bool;
+/// Tells whether the node already behaves as the value of an ignored parameter asks.
+type IsSatisfiedFn = fn(&Value) -> bool;
 
-/// Names without an effect, behind a prefix of their types. A name that ends with `_` is a prefix too.
-const IGNORED: &[(&str, &str, IsMet)] = &[
+/// Legacy parameters without effect, each after a prefix of the type names. A parameter name ending in `_` is also a prefix.
+const IGNORED: &[(&str, &str, IsSatisfiedFn)] = &[
     ("", "auto_reconnect", |value| *value != false && *value != "false"),
     ("backend_influxdb", "tls_version", |value| *value == "tlsv1.2" || *value == "tlsv1.3"),
     ("backend_mongo", "r_mode", |_| true),
@@ -43,29 +44,29 @@ const IGNORED: &[(&str, &str, IsMet)] = &[
     ("republish", "user_properties_template", is_blank),
 ];
 
-/// The fate of a parameter that its type does not declare.
+/// The level of support for a parameter that its action or resource type does not declare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum ParamSupport {
     Works,
     Ignored,
     Unknown,
 }
 
-pub(crate) fn fate(type_name: &str, name: &str, value: &Value) -> Fate {
+pub(crate) fn param_support(type_name: &str, name: &str, value: &Value) -> ParamSupport {
     let is_named = |row: &str| name == row || (row.ends_with('_') && name.starts_with(row));
     match IGNORED.iter().find(|(types, row, _)| type_name.starts_with(types) && is_named(row)) {
-        Some((.., is_met)) if !is_met(value) => Fate::Ignored,
-        None if working_names(type_name).all(|known| known != name) => Fate::Unknown,
-        _ => Fate::Works,
+        Some((.., is_met)) if !is_met(value) => ParamSupport::Ignored,
+        None if supported_legacy_names(type_name).all(|known| known != name) => ParamSupport::Unknown,
+        _ => ParamSupport::Works,
     }
 }
 
-pub(crate) fn working_names(type_name: &str) -> impl Iterator<Item = &'static str> + Clone {
+pub(crate) fn supported_legacy_names(type_name: &str) -> impl Iterator<Item = &'static str> + Clone {
     let rows = WORKING.iter().filter(move |(types, _)| type_name.starts_with(types));
     rows.flat_map(|(_, names)| names.iter().copied())
 }
 
-/// The dashboard of 4.4 stores each field of its form, also the empty ones.
+/// Tells whether a value is empty. The dashboard of EMQ X 4.4 stores all fields of a form, even empty fields.
 fn is_blank(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -77,29 +78,33 @@ fn is_blank(value: &Value) -> bool {
     }
 }
 
-/// Returns the parameters of an action with the effects of the former ones, and a warning for each of those that is left out.
-pub(crate) fn apply(kind: &ActionType, own: &Params, resource: &Params) -> (Params, Vec<String>) {
+/// Returns the parameters of an action with its legacy parameters applied, and a warning for each one that is skipped.
+pub(crate) fn apply_legacy_params(
+    kind: &ActionType,
+    own: &Params,
+    resource: &Params,
+) -> (Params, Vec<String>) {
     let (mut params, warnings) = match kind.name {
-        name if name == http::DATA_TO_WEBSERVER.name => http::former::apply(own, resource),
+        name if name == http::DATA_TO_WEBSERVER.name => http::former::merge_legacy_params(own, resource),
         _ => (own.clone(), Vec::new()),
     };
     // In Enterprise 4.2 the size of a batch is a parameter of the resource.
     if kind.name == influx::DATA_TO_INFLUXDB.name && !params.0.contains_key("batch_size") {
         let field = catalog::BUFFER.iter().find(|field| field.name == "batch_size");
-        params.0.extend(field.and_then(|field| valid(field, resource)));
+        params.0.extend(field.and_then(|field| validated_entry(field, resource)));
     }
     if params.text("insert_mode") == "sync" && !params.0.contains_key(sql::SYNC_TIMEOUT.name) {
-        params.0.extend(valid(&sql::SYNC_TIMEOUT, &Params::default()));
+        params.0.extend(validated_entry(&sql::SYNC_TIMEOUT, &Params::default()));
     }
     (params, warnings)
 }
 
-/// Returns the name and the value of a field, or its default. `None`: the value does not fit.
-fn valid(field: &Field, params: &Params) -> Option<(String, Value)> {
+/// Returns the name of a field with its value or its default. Returns `None` if the value is invalid.
+fn validated_entry(field: &Field, params: &Params) -> Option<(String, Value)> {
     Some((field.name.to_owned(), params.complete([field]).ok()?.0.shift_remove(field.name)?))
 }
 
-/// Turns a `bridge_mqtt_sub` of 4.2 into the resource that does its work now. Early releases have one `topic` and its `qos`.
+/// Converts a `bridge_mqtt_sub` of 4.2 into an `mqtt_subscriber` resource. Early releases have a single `topic` and `qos`.
 pub fn upgrade_resource(mut resource: Resource) -> Resource {
     if resource.type_name != "bridge_mqtt_sub" {
         return resource;

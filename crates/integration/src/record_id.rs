@@ -1,11 +1,11 @@
-//! The id by which a receiver recognizes a record that comes twice.
+//! The id by which a receiver can detect a duplicate record.
 
 use std::fmt;
 
 use mqtt::Epoch;
 
-/// The second of its creation (4 bytes) and a counter that each thread starts at random (8), big endian. So ids are roughly in the order
-/// of time, which suits an index, and are valid as ObjectIds of MongoDB.
+/// A record id: the creation time in seconds (4 bytes), and a per-thread counter with a random start (8 bytes), big endian.
+/// So ids are roughly ordered by time, which suits a database index, and are valid ObjectIds of MongoDB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordId(pub [u8; 12]);
 
@@ -22,7 +22,7 @@ impl RecordId {
     }
 }
 
-/// 24 hexadecimal digits.
+/// Formats the id as 24 hexadecimal digits.
 impl fmt::Display for RecordId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:024x}", self.0.iter().fold(0u128, |number, byte| number << 8 | u128::from(*byte)))

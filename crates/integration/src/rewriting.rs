@@ -1,4 +1,4 @@
-//! The modules `emqx_mod_rewrite` and `emqx_mod_subscription`. Each has an observer while it is on.
+//! The modules `emqx_mod_rewrite` and `emqx_mod_subscription`. Each registers an observer while it is enabled.
 
 mod rewriter;
 mod subscriber;
@@ -6,29 +6,29 @@ mod subscriber;
 use std::sync::Arc;
 
 use config::Modules;
-use node::{Node, Observation, Observer};
+use node::{Node, Observer, ObserverHandle};
 use parking_lot::Mutex;
 
 pub use rewriter::Rewriter;
-pub use subscriber::Subscriber;
+pub use subscriber::AutoSubscriber;
 
-/// An observer that the settings of a module describe.
-pub trait Configured: Observer + Clone {
+/// An observer that is built from the settings of a module.
+pub trait ModuleObserver: Observer + Clone {
     /// The name of the module.
     const NAME: &str;
 
-    /// Compiles the settings. An error names its key.
+    /// Builds the observer from the settings. An error names the key of the invalid setting.
     fn new(settings: &config::Rewriting) -> Result<Self, String>;
 }
 
-/// One of the two modules in a running node.
-pub struct Module<O: Configured> {
+/// A running instance of `emqx_mod_rewrite` or `emqx_mod_subscription`.
+pub struct Module<O: ModuleObserver> {
     node: Arc<Node>,
-    running: Mutex<Option<Observation<O>>>,
+    running: Mutex<Option<ObserverHandle<O>>>,
 }
 
-impl<O: Configured> Module<O> {
-    /// Applies the settings of the start. Invalid ones do not keep the node from starting.
+impl<O: ModuleObserver> Module<O> {
+    /// Starts the module with the current settings. Invalid settings are logged, and do not keep the node from starting.
     pub fn start(node: &Arc<Node>) -> Self {
         let module = Module { node: node.clone(), running: Mutex::default() };
         match module.prepare(&node.settings().modules) {
@@ -38,21 +38,22 @@ impl<O: Configured> Module<O> {
         module
     }
 
-    /// Checks the settings, and changes nothing. `None`: the module is off.
+    /// Validates the settings and builds the observer, without applying it. Returns `None` if the module is off.
     pub fn prepare(&self, modules: &Modules) -> Result<Option<O>, String> {
         modules.loaded.is_on(O::NAME).then(|| O::new(&modules.rewriting)).transpose()
     }
 
-    /// Puts the result of [`Module::prepare`] in force. A shard goes from the old settings to the new ones in one step.
+    /// Applies the result of [`Module::prepare`]. Each shard switches from the old to the new settings atomically.
     pub fn apply(&self, observer: Option<O>) {
         match (&mut *self.running.lock(), observer) {
             (Some(running), Some(new)) => running.update(|old| *old = new),
-            (running, new) => *running = new.map(|observer| self.node.observe(observer)),
+            (running, new) => *running = new.map(|observer| self.node.add_observer(observer)),
         }
     }
 }
 
-/// True if a name at this offset of a filter could reach the topics of other clients, or those of the broker.
+/// True if inserting a client id or user name at this offset of a filter could match topics of other clients or of the
+/// broker.
 fn widens_filter(name: &str, offset: usize) -> bool {
     name.contains(['+', '#', '/', '\0']) || (offset == 0 && name.starts_with('$'))
 }

@@ -1,4 +1,4 @@
-//! The parts of this crate in a running node.
+//! The components of this crate in a running node.
 
 use std::sync::Arc;
 
@@ -8,26 +8,26 @@ use crate::bridge::Bridges;
 use crate::delivery::Delivery;
 use crate::engine::Engine;
 use crate::exhook::ExHook;
-use crate::rewriting::{Module, Rewriter, Subscriber};
+use crate::rewriting::{AutoSubscriber, Module, Rewriter};
 use crate::web_hook::WebHook;
 
-/// A part that nobody has configured has no observer and no thread.
+/// The rule engine, bridges, hooks and modules of a node. A component that is not configured has no observer and no thread.
 pub struct Integration {
     pub bridges: Bridges,
     pub delivery: Delivery,
     pub engine: Arc<Engine>,
     pub exhook: Arc<ExHook>,
     pub rewriter: Module<Rewriter>,
-    pub subscriber: Module<Subscriber>,
+    pub subscriber: Module<AutoSubscriber>,
     pub web_hook: WebHook,
 }
 
 impl Integration {
     /// Starts the plugins that are switched on. Must be called on the control thread, before clients can connect.
-    /// Their queues send after [`Delivery::resume`].
+    /// The queues of the plugins start sending after [`Delivery::resume`].
     ///
     /// # Errors
-    /// The plugin that cannot start, and the cause.
+    /// A plugin cannot start. The error names the plugin and the cause.
     pub fn start(node: &Arc<Node>) -> Result<Arc<Integration>, String> {
         let delivery = Delivery::new(node);
         delivery.pause();
@@ -43,12 +43,12 @@ impl Integration {
         }))
     }
 
-    /// The counters that the plugins of 4.4 add to the metrics of the node.
+    /// The counters that the plugins add to the metrics of the node, as in EMQ X 4.4.
     pub fn counters(&self) -> Vec<(String, u64)> {
         [self.bridges.counters(), self.web_hook.counters(), self.exhook.counters()].concat()
     }
 
-    /// Sends or stores the last records. The clients have left, and the shards still run.
+    /// Sends or stores the last records. Call this after the clients have disconnected, while the shards are still running.
     pub async fn stop(&self) {
         self.engine.sources.stop().await;
         self.web_hook.apply(None).await;

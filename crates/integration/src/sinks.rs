@@ -1,4 +1,4 @@
-//! The systems that records go to. Each has a type of resource and a type of action, which `catalog.rs` lists.
+//! The external systems to which records are sent. Each has a resource type and an action type, listed in `catalog.rs`.
 
 pub mod data;
 pub mod http;

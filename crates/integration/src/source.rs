@@ -1,8 +1,8 @@
-//! A *source* is a resource that brings messages from another system (ADR 0044). It has no actions, and runs on each node while it is
-//! stored. A check or a test only opens it.
+//! A *source* is a resource that brings in messages from another system (ADR 0044). It has no actions, and runs on each node
+//! for as long as the resource exists. Validating or testing the resource opens it, but does not run it.
 
+mod channel;
 pub(crate) mod election;
-mod inlet;
 mod publishing;
 mod running;
 
@@ -11,32 +11,33 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
-pub use inlet::{Inlet, Report, SourceMetrics};
-pub(crate) use publishing::{publish_safely, publishable};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
+pub use channel::{SourceChannel, SourceMetrics, SourceReport};
+pub(crate) use publishing::{filter_publishable, publish_until_confirmed};
 pub(crate) use running::{RunningSource, Sources};
 
-/// Its futures run on the thread `sinks`, and may be dropped at any time.
+/// A resource that brings in messages. Its futures run on the thread `sinks`, and may be dropped at any time.
 pub trait Source: Send + Sync {
-    /// Takes messages until [`Inlet::ending`], and then has a short time to leave in order. It is called when the listeners are open
-    /// and the former version of the resource has ended. It recovers from all errors by itself.
-    fn run<'a>(&'a self, inlet: &'a Arc<Inlet>) -> BoxFuture<'a, ()>;
+    /// Consumes messages until [`SourceChannel::wait_for_stop`] returns, and then has a short time to disconnect cleanly. It
+    /// is called when the listeners are open and the previous version of the resource has stopped. It must recover from all
+    /// errors itself.
+    fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()>;
 
-    /// Tests the connection. It takes no message, and does not disturb a run on any node.
+    /// Tests the connection, without consuming a message or disturbing the running source on any node.
     fn check(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
-/// Returns a source as the result of [`crate::component::Open`].
-pub fn resource(source: impl Source + 'static) -> Arc<dyn Sink> {
+/// Wraps a source as a resource, so that a [`crate::component::OpenResourceFn`] can return it.
+pub fn into_resource(source: impl Source + 'static) -> Arc<dyn Sink> {
     Arc::new(SourceResource(Arc::new(source)))
 }
 
-/// The inverse of [`resource`]. `None` for any other resource.
-pub(crate) fn of(resource: &dyn Sink) -> Option<Arc<dyn Source>> {
+/// Returns the source that [`into_resource`] has wrapped, or `None` for any other resource.
+pub(crate) fn as_source(resource: &dyn Sink) -> Option<Arc<dyn Source>> {
     (resource as &dyn Any).downcast_ref().map(|SourceResource(source)| source.clone())
 }
 
-/// No action accepts its type, so it never gets a record.
+/// A source in the form of a sink. No action accepts its resource type, so it never gets a record.
 struct SourceResource(Arc<dyn Source>);
 
 impl Sink for SourceResource {
@@ -49,7 +50,7 @@ impl Sink for SourceResource {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: 1, batch_max: 1, order: Order::ByLane }
+        SinkLimits { lanes: 1, batch_max: 1, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, _: &[u8]) -> Value {

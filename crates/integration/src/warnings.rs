@@ -13,41 +13,41 @@ use serde_json::Value;
 use crate::catalog::{self, ACTION_TYPES};
 use crate::component::{ActionType, Behaviour};
 use crate::definition::{Action, Resource, Rule};
-use crate::form::{Field, Kind, Params};
-use crate::former::{self, Fate};
+use crate::form::{Field, FieldKind, Params};
+use crate::former::{self, ParamSupport};
 use crate::sinks::http;
-pub(crate) use names::short;
-pub use names::unknown;
+pub(crate) use names::shorten_name;
+pub use names::unknown_name_warning;
 
-/// For one rule or resource.
+/// Maximum number of warnings for one rule or resource.
 const WARNINGS_MAX: usize = 30;
 
 /// Returns the warnings about the actions of a rule. `resources` are those that the actions use.
-pub fn of_actions(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
+pub fn for_actions(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
     let mut all = Vec::new();
-    let mut stack = numbered("", actions);
+    let mut stack = number_actions("", actions);
     while let Some((number, action)) = stack.pop() {
-        stack.extend(numbered(&format!("{number}."), &action.fallbacks));
+        stack.extend(number_actions(&format!("{number}."), &action.fallbacks));
         let Ok(kind) = catalog::action_type(&action.name) else { continue };
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
-        let found = of_action(kind, &action.params, &config, statement.selection());
+        let found = action_warnings(kind, &action.params, &config, statement.selection());
         all.extend(found.into_iter().map(|text| format!("action {number} ({}): {text}", kind.name)));
     }
-    limited(all)
+    dedup_and_limit(all)
 }
 
-/// Returns the actions with their numbers, the last one first.
-fn numbered<'a>(prefix: &str, actions: &'a [Action]) -> Vec<(String, &'a Action)> {
+/// Returns the actions with their position numbers, in reverse order for use as a stack.
+fn number_actions<'a>(prefix: &str, actions: &'a [Action]) -> Vec<(String, &'a Action)> {
     actions.iter().enumerate().rev().map(|(at, action)| (format!("{prefix}{}", at + 1), action)).collect()
 }
 
-fn of_action(kind: &ActionType, own: &Params, resource: &Params, selection: &Selection) -> Vec<String> {
+fn action_warnings(kind: &ActionType, own: &Params, resource: &Params, selection: &Selection) -> Vec<String> {
     let fields: Vec<_> = catalog::fields_of(kind).copied().collect();
     let resource_types = kind.resource_types.iter().filter_map(|name| catalog::resource_type(name).ok());
     let of_resource: Vec<_> = resource_types.flat_map(|row| row.fields).map(|field| field.name).collect();
-    let mut found = of_parameters(kind.name, &fields, own, ("resource", &of_resource));
-    let (params, unused) = former::apply(kind, own, resource);
+    let mut found = parameter_warnings(kind.name, &fields, own, ("resource", &of_resource));
+    let (params, unused) = former::apply_legacy_params(kind, own, resource);
     let params = params.complete(&fields).unwrap_or(params);
     found.extend(unused);
     if kind.name == http::DATA_TO_WEBSERVER.name
@@ -61,106 +61,109 @@ fn of_action(kind: &ActionType, own: &Params, resource: &Params, selection: &Sel
     }
     let added = matches!(kind.behaviour, Behaviour::Send(_)).then_some("record_id");
     let selection = Selection::new(selection.paths().chain(added));
-    found.extend(placeholders::of_action(kind.name, &fields, &params, &selection));
+    found.extend(placeholders::check_action_templates(kind.name, &fields, &params, &selection));
     found
 }
 
 /// Returns the warnings about the `config` of a resource.
-pub fn of_resource(resource: &Resource) -> Vec<String> {
+pub fn for_resource(resource: &Resource) -> Vec<String> {
     let Ok(kind) = catalog::resource_type(&resource.type_name) else { return Vec::new() };
     let actions = ACTION_TYPES.iter().filter(|action| action.resource_types.contains(&kind.name));
     let of_action: Vec<_> =
         actions.flat_map(|action| catalog::fields_of(action)).map(|field| field.name).collect();
-    let mut found = of_parameters(kind.name, kind.fields, &resource.config, ("action", &of_action));
+    let mut found = parameter_warnings(kind.name, kind.fields, &resource.config, ("action", &of_action));
     if kind.name == http::WEB_HOOK.name {
-        found.extend(http::former::apply(&Params::default(), &resource.config).1);
+        found.extend(http::former::merge_legacy_params(&Params::default(), &resource.config).1);
     }
-    found.extend(placeholders::of_resource(kind.fields, &resource.config));
-    limited(found)
+    found.extend(placeholders::check_resource_templates(kind.fields, &resource.config));
+    dedup_and_limit(found)
 }
 
-/// Returns the warnings about values of a changed resource that the actions of its rules do not take, as they have their own.
-pub fn of_change<'a>(
+/// Returns warnings about changed values of a resource that have no effect, because actions override them.
+pub fn for_resource_change<'a>(
     rules: impl Iterator<Item = &'a Rule>,
     earlier: &Resource,
     changed: &Resource,
 ) -> Vec<String> {
     let mut all = Vec::new();
-    let general = of_resource(changed);
+    let general = for_resource(changed);
     for rule in rules {
         for action in rule.all_actions().filter(|action| action.resource() == Some(&changed.id)) {
             let Ok(kind) = catalog::action_type(&action.name) else { continue };
             let [before, now] =
-                [earlier, changed].map(|it| former::apply(kind, &action.params, &it.config).1);
+                [earlier, changed].map(|it| former::apply_legacy_params(kind, &action.params, &it.config).1);
             let new = now.iter().filter(|text| !before.contains(text) && !general.contains(text));
             all.extend(new.map(|text| format!("rule {}: {text}", rule.id)));
         }
     }
-    limited(all)
+    dedup_and_limit(all)
 }
 
-/// Returns the names in the parameters of an action or a resource that have no effect.
-pub fn idle_names<'a>(type_name: &'a str, params: &'a Params) -> impl Iterator<Item = &'a str> {
+/// Returns the names of the parameters of an action or a resource that have no effect.
+pub fn ineffective_param_names<'a>(type_name: &'a str, params: &'a Params) -> impl Iterator<Item = &'a str> {
     let of_action = catalog::action_type(type_name).into_iter().flat_map(catalog::fields_of);
     let of_resource = catalog::resource_type(type_name).into_iter().flat_map(|row| row.fields);
     let fields: Vec<_> = of_action.chain(of_resource).map(|field| field.name).collect();
-    let idle = given(params).filter(move |(name, value)| {
-        !fields.contains(name) && former::fate(type_name, name, value) != Fate::Works
+    let idle = non_empty_params(params).filter(move |(name, value)| {
+        !fields.contains(name) && former::param_support(type_name, name, value) != ParamSupport::Works
     });
     idle.map(|(name, _)| name)
 }
 
-/// `partner` is the other half of an action and its resource, with the names of its parameters.
-fn of_parameters(
+/// Warns about parameters. `partner` is the resource of an action, or the reverse, with the names of its parameters.
+fn parameter_warnings(
     type_name: &str,
     fields: &[Field],
     params: &Params,
     partner: (&str, &[&str]),
 ) -> Vec<String> {
     let known: Vec<_> =
-        fields.iter().map(|field| field.name).chain(former::working_names(type_name)).collect();
+        fields.iter().map(|field| field.name).chain(former::supported_legacy_names(type_name)).collect();
     let mut found = Vec::new();
-    for (name, value) in given(params) {
+    for (name, value) in non_empty_params(params) {
         if found.len() >= WARNINGS_MAX {
             break;
         }
-        match (fields.iter().find(|field| field.name == name), former::fate(type_name, name, value)) {
-            (Some(field), _) => found.extend(of_value(field, params)),
-            (None, Fate::Works) => {}
-            (None, Fate::Ignored) => found.push(ignored(name)),
-            (None, Fate::Unknown) if partner.1.contains(&name) => {
+        match (fields.iter().find(|field| field.name == name), former::param_support(type_name, name, value))
+        {
+            (Some(field), _) => found.extend(value_warnings(field, params)),
+            (None, ParamSupport::Works) => {}
+            (None, ParamSupport::Ignored) => found.push(no_effect_warning(name)),
+            (None, ParamSupport::Unknown) if partner.1.contains(&name) => {
                 found.push(format!("`{name}` has no effect here; it is a parameter of the {}", partner.0));
             }
-            (None, Fate::Unknown) => found.push(unknown(name, &known)),
+            (None, ParamSupport::Unknown) => found.push(unknown_name_warning(name, &known)),
         }
     }
     found
 }
 
-fn of_value(field: &Field, params: &Params) -> Vec<String> {
+fn value_warnings(field: &Field, params: &Params) -> Vec<String> {
     let (name, text) = (field.name, params.scalar(field.name));
     match field.kind {
-        Kind::Rows(fields) => {
-            let of_row = |row| of_parameters("", fields, &row, ("", &[]));
+        FieldKind::Rows(fields) => {
+            let of_row = |row| parameter_warnings("", fields, &row, ("", &[]));
             params.rows(name).flat_map(of_row).map(|text| format!("{name}: {text}")).collect()
         }
-        // The author of `120` may mean seconds, and that of `5000` does not.
-        Kind::Duration if text.trim().parse().is_ok_and(|number: u64| (100..1_000).contains(&number)) => {
+        // Warns only below 1000: a user who writes `120` may mean seconds, but `5000` surely means milliseconds.
+        FieldKind::Duration
+            if text.trim().parse().is_ok_and(|number: u64| (100..1_000).contains(&number)) =>
+        {
             vec![format!("`{name}` has no unit, so it is {} milliseconds", text.trim())]
         }
-        // The form has these fields for the exports of 4.4.
+        // These fields have no effect, and exist only for compatibility with exports of EMQ X 4.4.
         _ if field.description[0].starts_with("No effect")
             && field.default != Some(&text)
             && (name != "ciphers" || params.flag("ssl")) =>
         {
-            vec![ignored(name)]
+            vec![no_effect_warning(name)]
         }
         _ => Vec::new(),
     }
 }
 
-/// Forms send their empty fields too.
-fn given(params: &Params) -> impl Iterator<Item = (&str, &Value)> {
+/// Returns the parameters that are not empty. Forms also send their empty fields.
+fn non_empty_params(params: &Params) -> impl Iterator<Item = (&str, &Value)> {
     params
         .0
         .iter()
@@ -168,15 +171,15 @@ fn given(params: &Params) -> impl Iterator<Item = (&str, &Value)> {
         .map(|(name, value)| (&**name, value))
 }
 
-fn ignored(name: &str) -> String {
-    format!("`{}` has no effect in FlockMQ", short(name))
+fn no_effect_warning(name: &str) -> String {
+    format!("`{}` has no effect in FlockMQ", shorten_name(name))
 }
 
-pub(crate) fn invalid(name: &str) -> String {
-    format!("`{}` is not valid, and has no effect", short(name))
+pub(crate) fn invalid_value_warning(name: &str) -> String {
+    format!("`{}` is not valid, and has no effect", shorten_name(name))
 }
 
-fn limited(all: Vec<String>) -> Vec<String> {
+fn dedup_and_limit(all: Vec<String>) -> Vec<String> {
     let mut kept = Vec::new();
     for text in all {
         if kept.len() < WARNINGS_MAX && !kept.contains(&text) {

@@ -8,21 +8,21 @@ mod sink;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use node::{Node, Observation};
+use node::{Node, ObserverHandle};
 use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::delivery::{Delivery, Queue, QueueOptions, Storage};
-use crate::sinks::http::Completing;
-use body::Bodies;
+use crate::sinks::http::RequestCompletingSink;
+use body::BodyBuilder;
 use hooks::{HOOKS, Hooks};
-use observer::{Counts, Poster};
+use observer::{Counts, WebHookObserver};
 
 /// The name of the queue in alarms and metrics, and of its directory.
 const QUEUE: &str = "web_hook";
 const ALARM: &str = "web_hook_invalid";
 
-/// The web hook of a node, loaded or not.
+/// The web hook plugin of a node. This value exists whether or not the plugin is loaded.
 pub struct WebHook {
     node: Arc<Node>,
     delivery: Delivery,
@@ -32,29 +32,29 @@ pub struct WebHook {
 
 #[derive(Default)]
 struct State {
-    /// It stays open after an unload, so that waiting events are still sent.
+    /// The queue of events to post. It stays open after an unload, so that queued events are still sent.
     queue: Option<Queue>,
-    observation: Option<Observation<Poster>>,
+    observation: Option<ObserverHandle<WebHookObserver>>,
     error: Option<String>,
 }
 
-/// Settings that have been checked.
-pub struct Setup {
-    bodies: Arc<Bodies>,
-    sink: Arc<Completing>,
+/// The validated settings of the web hook plugin.
+pub struct WebHookSetup {
+    bodies: Arc<BodyBuilder>,
+    sink: Arc<RequestCompletingSink>,
     options: QueueOptions,
 }
 
-impl Setup {
-    /// Reads the certificate files, and changes nothing. Returns `None` if the plugin is off.
+impl WebHookSetup {
+    /// Validates the settings and reads the certificate files, without applying them. Returns `None` if the plugin is off.
     ///
     /// # Errors
-    /// The setting that cannot be used.
-    pub fn new(settings: &config::WebHook) -> Result<Option<Setup>, String> {
+    /// A setting is invalid. The error names the setting.
+    pub fn new(settings: &config::WebHook) -> Result<Option<WebHookSetup>, String> {
         if !settings.enabled {
             return Ok(None);
         }
-        let bodies = Arc::new(Bodies {
+        let bodies = Arc::new(BodyBuilder {
             hooks: Hooks::parse(&settings.rules)?,
             encoding: settings.encoding,
             have_ids: settings.is_at_least_once,
@@ -69,12 +69,12 @@ impl Setup {
         let ttl = settings.request_ttl.filter(|ttl| !ttl.is_zero());
         let options =
             QueueOptions { storage, ttl, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
-        Ok(Some(Setup { bodies, sink: Arc::new(sink::open(settings)?), options }))
+        Ok(Some(WebHookSetup { bodies, sink: Arc::new(sink::open(settings)?), options }))
     }
 }
 
 impl WebHook {
-    /// Loads the plugin if it is on. Invalid settings leave it off, and the node starts all the same.
+    /// Loads the plugin if it is enabled. With invalid settings it stays off, but the node still starts.
     pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> WebHook {
         let hook = WebHook {
             node: node.clone(),
@@ -82,19 +82,22 @@ impl WebHook {
             counts: Arc::default(),
             state: Mutex::default(),
         };
-        hook.note_error(Setup::new(&node.settings().web_hook).and_then(|setup| hook.change(setup)));
+        hook.update_error_alarm(
+            WebHookSetup::new(&node.settings().web_hook).and_then(|setup| hook.apply_setup(setup)),
+        );
         hook
     }
 
-    /// Loads or reloads the plugin; `None` unloads it. Returns when all shards have the change, and the queue has their earlier events.
-    pub async fn apply(&self, setup: Option<Setup>) {
-        self.note_error(self.change(setup));
+    /// Loads or reloads the plugin; `None` unloads it. Returns when all shards have applied this and queued their earlier
+    /// events.
+    pub async fn apply(&self, setup: Option<WebHookSetup>) {
+        self.update_error_alarm(self.apply_setup(setup));
         self.node.query(|_| ()).await;
     }
 
-    fn change(&self, setup: Option<Setup>) -> Result<(), String> {
+    fn apply_setup(&self, setup: Option<WebHookSetup>) -> Result<(), String> {
         let state = &mut *self.state.lock();
-        let Some(Setup { bodies, sink, options }) = setup else {
+        let Some(WebHookSetup { bodies, sink, options }) = setup else {
             state.observation = None;
             return Ok(());
         };
@@ -102,13 +105,13 @@ impl WebHook {
         if let Some(observation) = &state.observation {
             observation.update(move |poster| poster.configure(bodies, queue));
         } else {
-            let poster = Poster::new(&self.node.name, bodies, queue, self.counts.clone());
-            state.observation = Some(self.node.observe(poster));
+            let poster = WebHookObserver::new(&self.node.name, bodies, queue, self.counts.clone());
+            state.observation = Some(self.node.add_observer(poster));
         }
         Ok(())
     }
 
-    fn note_error(&self, outcome: Result<(), String>) {
+    fn update_error_alarm(&self, outcome: Result<(), String>) {
         if let Err(why) = &outcome {
             tracing::error!(
                 why,
@@ -120,7 +123,7 @@ impl WebHook {
                 format!("The web hook posts no events: {why}"),
             );
         } else {
-            self.node.control.deactivate(ALARM);
+            self.node.control.deactivate_alarm(ALARM);
         }
         self.state.lock().error = outcome.err();
     }
@@ -135,12 +138,13 @@ impl WebHook {
         self.state.lock().observation.is_some()
     }
 
-    /// The waiting events and the dead letters; `None` before the first load.
+    /// The queue with the unsent events and the dead letters. `None` until the plugin is first loaded.
     pub fn queue(&self) -> Option<Queue> {
         self.state.lock().queue.clone()
     }
 
-    /// The events so far, by the names of their metrics. As in 4.4, these exist from the first load on.
+    /// The number of events of each hook, by metric name. As in EMQ X 4.4, the metrics exist once the plugin has been
+    /// loaded.
     pub fn counters(&self) -> Vec<(String, u64)> {
         let all = HOOKS
             .iter()

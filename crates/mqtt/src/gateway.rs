@@ -11,37 +11,37 @@ use crate::{Properties, QoS, Reason};
 /// The packet type of a [`Control`].
 pub const CONTROL: u8 = kind::AUTH;
 
-/// The user property of a CONNACK that tells a gateway the mount point of its client.
+/// The name of the CONNACK user property that tells a gateway the mount point of its client.
 pub const MOUNTPOINT: &str = "mountpoint";
 
 /// A request of a gateway about one of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the MQTT packets")]
 pub enum Control<'a> {
-    /// Asks the ACL. A PUBACK with this id tells the verdict.
+    /// Requests an ACL check. A PUBACK with this packet id carries the verdict.
     Authorize { packet_id: u16, topic: &'a str, access: Access },
     /// Replaces or removes the will.
     SetWill(Option<Will<'a>>),
     /// The client has a new address.
     Moved(SocketAddr),
     /// The gateway could not deliver a message.
-    Dropped { topic: &'a str, qos: QoS, loss: Loss },
+    Dropped { topic: &'a str, qos: QoS, loss: LossReason },
     /// Ends the connection.
-    End(End),
+    End(EndReason),
 }
 
 /// An operation that the ACL decides about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// To a topic name.
+    /// Publishing to a topic name.
     Publish,
-    /// To a topic filter.
+    /// Subscribing to a topic filter.
     Subscribe,
 }
 
 /// The reason why a gateway drops a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
+pub enum LossReason {
     /// Too many messages wait for the client.
     QueueFull,
     /// The protocol cannot carry the message.
@@ -54,8 +54,8 @@ pub enum Loss {
 
 /// The reason why a gateway ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    /// The client has said goodbye. Its will is discarded.
+pub enum EndReason {
+    /// The client has disconnected normally. Its will is discarded.
     Normal,
     /// The client was silent for too long.
     TimedOut,
@@ -67,11 +67,11 @@ pub enum End {
     Lost,
     /// The gateway stops.
     Shutdown,
-    /// The client has looked for an earlier session, and found none. The new session ends too, without its will.
+    /// The client wanted to resume an earlier session, and there is none. The new session ends too, without its will.
     Unwanted,
 }
 
-/// The first byte of the body.
+/// The type tags of the requests. The tag is the first byte of the packet body.
 mod tag {
     pub const AUTHORIZE: u8 = 0;
     pub const SET_WILL: u8 = 1;
@@ -81,11 +81,19 @@ mod tag {
     pub const END: u8 = 5;
 }
 
-// The variants in the order of their numbers.
+// The variants of each enum, indexed by their numbers in the encoding.
 const ACCESSES: [Access; 2] = [Access::Publish, Access::Subscribe];
-const LOSSES: [Loss; 4] = [Loss::QueueFull, Loss::TooLarge, Loss::Expired, Loss::Rejected];
-const ENDS: [End; 7] =
-    [End::Normal, End::TimedOut, End::Overslept, End::ProtocolError, End::Lost, End::Shutdown, End::Unwanted];
+const LOSSES: [LossReason; 4] =
+    [LossReason::QueueFull, LossReason::TooLarge, LossReason::Expired, LossReason::Rejected];
+const ENDS: [EndReason; 7] = [
+    EndReason::Normal,
+    EndReason::TimedOut,
+    EndReason::Overslept,
+    EndReason::ProtocolError,
+    EndReason::Lost,
+    EndReason::Shutdown,
+    EndReason::Unwanted,
+];
 const LEVELS: [QoS; 3] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
 
 impl<'a> Control<'a> {
@@ -121,13 +129,13 @@ impl<'a> Control<'a> {
         let reader = &mut Reader::new(body);
         let control = match reader.u8()? {
             tag::AUTHORIZE => Control::Authorize {
-                access: one_of(&ACCESSES, reader)?,
+                access: read_variant(&ACCESSES, reader)?,
                 packet_id: reader.packet_id()?,
                 topic: reader.string()?,
             },
             tag::SET_WILL => Control::SetWill(Some(Will {
-                qos: one_of(&LEVELS, reader)?,
-                retain: one_of(&[false, true], reader)?,
+                qos: read_variant(&LEVELS, reader)?,
+                retain: read_variant(&[false, true], reader)?,
                 properties: Properties::read(reader, on::WILL)?,
                 topic: reader.string()?,
                 payload: reader.binary()?,
@@ -135,18 +143,18 @@ impl<'a> Control<'a> {
             tag::REMOVE_WILL => Control::SetWill(None),
             tag::MOVED => Control::Moved(reader.string()?.parse().map_err(|_| Reason::MalformedPacket)?),
             tag::DROPPED => Control::Dropped {
-                qos: one_of(&LEVELS, reader)?,
-                loss: one_of(&LOSSES, reader)?,
+                qos: read_variant(&LEVELS, reader)?,
+                loss: read_variant(&LOSSES, reader)?,
                 topic: reader.string()?,
             },
-            tag::END => Control::End(one_of(&ENDS, reader)?),
+            tag::END => Control::End(read_variant(&ENDS, reader)?),
             _ => return Err(Reason::MalformedPacket),
         };
         if reader.is_empty() { Ok(control) } else { Err(Reason::MalformedPacket) }
     }
 }
 
-fn one_of<T: Copy>(all: &[T], reader: &mut Reader<'_>) -> Result<T, Reason> {
+fn read_variant<T: Copy>(all: &[T], reader: &mut Reader<'_>) -> Result<T, Reason> {
     all.get(usize::from(reader.u8()?)).copied().ok_or(Reason::MalformedPacket)
 }
 

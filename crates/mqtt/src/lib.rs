@@ -14,7 +14,7 @@ pub mod session;
 pub mod topic;
 pub mod version;
 
-pub use codec::{Frame, FrameError, Properties, Property, frame, frame_of};
+pub use codec::{Frame, FrameError, Properties, Property, frame, frame_for_version};
 pub use message::{Message, MessageRef};
 pub use packet::Packet;
 pub use reason::Reason;

@@ -23,7 +23,8 @@ use crate::codec::{Properties, Property};
 use crate::topic;
 use crate::{Epoch, QoS};
 
-/// Size from which a message is read straight into its buffer. A smaller one is cheaper to copy than to give a read of its own.
+/// Minimum size at which a message is read straight into its own buffer. For a smaller message, a copy is cheaper than a
+/// separate read.
 pub const IN_PLACE_BYTES_MIN: usize = 32 << 10;
 
 const LAYOUT: u8 = 1 << 5;
@@ -41,7 +42,7 @@ const CREATED_MAX: u64 = (1 << 48) - 1;
 pub struct MessageRef<'a> {
     /// A valid topic name of at most 65,535 bytes.
     pub topic: &'a str,
-    /// Any bytes.
+    /// The payload, which may be any bytes.
     pub payload: &'a [u8],
     /// Encoded properties that a PUBLISH forwards to subscribers; no others.
     pub properties: Properties<'a>,
@@ -54,12 +55,12 @@ pub struct MessageRef<'a> {
     /// Lifetime in seconds, starting at `created`.
     pub expiry: Option<u32>,
     /// Client id of the publisher, at most 65,535 bytes; empty for messages of the node itself. It is not checked for valid
-    /// UTF-8. A feature may append U+0000 and a mark of its own, which no client can forge.
+    /// UTF-8. A feature may append U+0000 and a suffix of its own, which no client can forge.
     pub publisher: &'a [u8],
 }
 
 impl<'a> MessageRef<'a> {
-    /// Returns the client id of the publisher, without a mark.
+    /// Returns the client id of the publisher, without the suffix that a feature may have appended.
     pub fn publisher_id(&self) -> &'a [u8] {
         self.publisher.split(|byte| *byte == 0).next().unwrap_or_default()
     }
@@ -95,7 +96,7 @@ impl<'a> MessageRef<'a> {
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         let ((head, length), [topic, publisher, properties, payload]) = (self.head(), self.parts());
         out.reserve(length + topic.len() + publisher.len() + properties.len() + payload.len());
-        // A copy of a fixed length needs no call.
+        // Copy the fixed part separately: a copy of constant length compiles to no `memcpy` call.
         out.extend_from_slice(&head[..HEADER_BYTES]);
         if length > HEADER_BYTES {
             out.extend_from_slice(&head[HEADER_BYTES..length]);
@@ -210,7 +211,8 @@ impl<'a> EncodedMessage<'a> {
         Message(self.bytes.into())
     }
 
-    /// Copies an encoded message if it differs from this one at most in its payload. It needs no other check then.
+    /// Copies an encoded message if it differs from `self` at most in its payload. Such a message needs no further
+    /// validation.
     pub fn with_other_payload(&self, bytes: &[u8]) -> Option<Message> {
         let head = &self.bytes[..self.bytes.len() - self.message.payload.len()];
         bytes.starts_with(head).then(|| Message(bytes.into()))

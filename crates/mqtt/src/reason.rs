@@ -1,18 +1,18 @@
-//! Reason codes. A table has, for each, the byte on the wire, the name in logs and metrics, the CONNACK return code
-//! that replaces it in 3.x (§3.2.2.3 of 3.1.1), and the packets of 5.0 that may carry it (§2.4).
+//! MQTT reason codes. For each code, a table gives the byte on the wire, the name in logs and metrics, the equivalent
+//! CONNACK return code of 3.x (§3.2.2.3 of 3.1.1), and the packets of 5.0 that may carry the code (§2.4).
 
 use crate::codec::property::on::{
     AUTH, CONNACK, DISCONNECT, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, UNSUBACK,
 };
 
-/// A DISCONNECT from a client. [`DISCONNECT`] stands for a DISCONNECT from the server.
+/// Packet flag for a DISCONNECT from a client. [`DISCONNECT`] is the flag for a DISCONNECT from the server.
 pub(crate) const CLIENT_DISCONNECT: u16 = 1;
 
-/// A DISCONNECT from either side.
+/// Packet flags for a DISCONNECT from either side.
 const ANY_DISCONNECT: u16 = DISCONNECT | CLIENT_DISCONNECT;
-/// The responses to PUBLISH.
+/// Packet flags for the responses to PUBLISH.
 const PUBLISH_ACKS: u16 = PUBACK | PUBREC;
-/// The responses to SUBSCRIBE and UNSUBSCRIBE.
+/// Packet flags for the responses to SUBSCRIBE and UNSUBSCRIBE.
 const SUBSCRIBE_ACKS: u16 = SUBACK | UNSUBACK;
 
 macro_rules! reasons {
@@ -42,7 +42,7 @@ macro_rules! reasons {
             }
 
             /// Returns the flags of the packets that may carry this reason.
-            fn packets(self) -> u16 {
+            fn allowed_packets(self) -> u16 {
                 match self { $(Reason::$name => $on,)* }
             }
         }
@@ -149,15 +149,15 @@ impl Reason {
         self.code() >= 0x80
     }
 
-    /// Decodes a byte from a packet of `on`, flags of [`crate::codec::property::on`]. A code that this packet may not
-    /// carry is a protocol error.
+    /// Decodes a reason code. `on` gives the packet type as flags of [`crate::codec::property::on`]. A code that is not
+    /// allowed in that packet type is a protocol error.
     pub(crate) fn read(code: u8, on: u16) -> Result<Reason, Reason> {
-        Reason::from_code(code).filter(|r| r.packets() & on != 0).ok_or(Reason::ProtocolError)
+        Reason::from_code(code).filter(|r| r.allowed_packets() & on != 0).ok_or(Reason::ProtocolError)
     }
 
-    /// Returns this reason if the packet `on` may carry it, otherwise [`Reason::Unspecified`].
+    /// Returns this reason if it is allowed in the packet type `on`, otherwise [`Reason::Unspecified`].
     pub(crate) fn or_unspecified(self, on: u16) -> Reason {
-        if self.packets() & on != 0 { self } else { Reason::Unspecified }
+        if self.allowed_packets() & on != 0 { self } else { Reason::Unspecified }
     }
 
     /// Returns the reason for a CONNACK return code of 3.x.

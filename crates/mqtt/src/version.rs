@@ -1,4 +1,4 @@
-//! Protocol versions, QoS levels, and the two clocks whose times callers pass in.
+//! Protocol versions, QoS levels, and the types for monotonic and wall clock time, which callers pass in.
 
 /// A protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

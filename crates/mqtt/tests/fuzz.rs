@@ -13,7 +13,7 @@ use harness::{Random, fuzz, unhex};
 use mqtt::codec::PACKET_BYTES_MAX;
 use mqtt::packet::{Ack, AckKind, Connect, Publish};
 use mqtt::session::{
-    DeliveryOptions, DeliveryOutcome, EncodeCache, Inflight, OutputBuffer, Request, Session,
+    DeliveryOptions, DeliveryOutcome, EncodeCache, InflightState, OutputBuffer, Request, Session,
 };
 use mqtt::{Epoch, MessageRef, Now, Packet, Properties, QoS, Reason, Version, frame};
 
@@ -76,11 +76,11 @@ fn packets_survive_a_round_trip() {
 fn records_survive_a_round_trip() {
     let message = view(2, "a/b").to_message();
     let mut inflight = Vec::new();
-    Inflight::default().encode(&mut inflight);
+    InflightState::default().encode(&mut inflight);
     let samples = [message.as_bytes().to_vec(), inflight];
     fuzz("records", RUNS, |random| {
         let bytes = random.bytes(&samples, &[0, 1, 0xff]);
-        if let Some(inflight) = Inflight::decode(&bytes) {
+        if let Some(inflight) = InflightState::decode(&bytes) {
             let mut again = Vec::new();
             inflight.encode(&mut again);
             assert_eq!(again, bytes);
@@ -194,11 +194,11 @@ fn a_session_behaves_like_its_model() {
                     assert_eq!(is_completed, model.receive_ack(kind, id), "{kind:?} {id}");
                 }
             }
-            assert_eq!(out.closing().is_some(), model.is_closed);
+            assert_eq!(out.close_cause().is_some(), model.is_closed);
             if model.is_closed {
                 return;
             }
-            let counts = (session.inflight(), session.awaiting_rel());
+            let counts = (session.inflight_count(), session.awaiting_rel_count());
             assert_eq!(counts, (model.window.len(), model.awaiting_rel.len()));
             drop(out.take_bytes());
         }
@@ -222,7 +222,7 @@ fn open_session(inflight_max: u16) -> Session {
         properties: Properties::NONE,
         bridge: false,
     };
-    Session::open(&connect, &zone, Inflight::default(), Now(0))
+    Session::open(&connect, &zone, InflightState::default(), Now(0))
 }
 
 fn deliver(session: &mut Session, qos: u8, out: &mut OutputBuffer) -> DeliveryOutcome {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-/// Time until the next address of a name is tried too (RFC 8305, 5).
+/// Delay before the next address of a host is tried in parallel (RFC 8305, 5).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 /// A connection with or without TLS.
@@ -26,15 +26,15 @@ pub async fn connect(host: &str, port: u16, first: usize) -> Result<TcpStream, S
         async move { TcpStream::connect(address).await.map_err(|why| why.to_string()) }
     };
     let mut errors = Vec::new();
-    let socket = hedge(addresses.len(), NEXT_ADDRESS_AFTER, attempt, &mut errors).await;
+    let socket = run_hedged_attempts(addresses.len(), NEXT_ADDRESS_AFTER, attempt, &mut errors).await;
     let socket = socket.ok_or_else(|| errors.pop().unwrap_or_else(|| "the name has no address".into()))?;
     socket.set_nodelay(true).map_err(|why| why.to_string())?;
     Ok(socket)
 }
 
-/// Makes up to `count` attempts and returns the first success. The next attempt begins when one fails, or after `delay`. Earlier
-/// attempts go on meanwhile.
-pub async fn hedge<T, Attempt>(
+/// Makes up to `count` attempts and returns the first success. The next attempt begins when an attempt fails, or after
+/// `delay`. Earlier attempts continue in parallel.
+pub async fn run_hedged_attempts<T, Attempt>(
     count: usize,
     delay: Duration,
     attempt: impl Fn(usize) -> Attempt,

@@ -1,5 +1,5 @@
-//! The server side of DTLS 1.2 (RFC 6347), without sockets (ADR 0056). OpenSSL performs handshakes and protects records. The
-//! cookies, the limits and the way from a datagram to its association are here.
+//! The server side of DTLS 1.2 (RFC 6347), without sockets (ADR 0056). OpenSSL performs handshakes and protects records.
+//! This module has the cookies, the limits and the routing of datagrams to their associations.
 
 mod associations;
 pub mod cookie;
@@ -23,13 +23,13 @@ use openssl::ssl::SslContext;
 use crate::tls::identity::Credential;
 use crate::udp::Path;
 use associations::Associations;
-pub use associations::Standing;
+pub use associations::EvictionClass;
 use handshakes::Handshakes;
 use output::Output;
 pub use output::{AssociationId, Device, Event};
-use record::{Hello, Record};
+use record::{ClientHello, Record};
 
-/// Milliseconds between two looks at the timers: with handshakes under way, and without.
+/// Milliseconds between two timer checks: while handshakes are in progress, and while none is.
 const SWEEP_MS: (u64, u64) = (100, 1000);
 
 /// All handshakes and associations of one listener. Times are milliseconds of a monotonic clock.
@@ -42,34 +42,34 @@ pub struct Server {
 }
 
 impl Server {
-    /// Handles a datagram. The records of handshakes only join a queue for [`Server::shake_hands`].
+    /// Handles a datagram. Handshake records are only queued; [`Server::advance_handshakes`] processes them.
     pub fn receive(&mut self, from: &Path, datagram: &[u8], now: u64) {
-        for record in record::records(datagram) {
-            match Hello::of(&record) {
-                Some(hello) => self.greet(from, &record, &hello, now),
+        for record in record::parse_records(datagram) {
+            match ClientHello::from_record(&record) {
+                Some(hello) => self.handle_client_hello(from, &record, &hello, now),
                 None if self.associations.receive(from, &record, now, &mut self.output) => {}
                 None if self.handshakes.enqueue(from, &record) => {}
-                None => self.associations.follow(from, &record, now, &mut self.output),
+                None => self.associations.receive_from_new_path(from, &record, now, &mut self.output),
             }
         }
     }
 
-    fn greet(&mut self, from: &Path, record: &Record<'_>, hello: &Hello<'_>, now: u64) {
+    fn handle_client_hello(&mut self, from: &Path, record: &Record<'_>, hello: &ClientHello<'_>, now: u64) {
         if !cookie::is_valid(from.remote, hello, now) {
-            self.output.datagrams.push_back((*from, cookie::request(from.remote, hello, now)));
-        } else if !self.associations.began_with(from, hello) {
+            self.output.datagrams.push_back((*from, cookie::hello_verify_request(from.remote, hello, now)));
+        } else if !self.associations.is_duplicate_hello(from, hello) {
             self.handshakes.begin(from, hello, now, &mut self.output);
             self.handshakes.enqueue(from, record);
         }
     }
 
-    /// Returns whether input waits for [`Server::shake_hands`].
+    /// Returns whether handshake records are queued for [`Server::advance_handshakes`].
     pub fn has_backlog(&self) -> bool {
         self.handshakes.has_backlog()
     }
 
-    /// Advances handshakes until the budget is used up, but at least one. New ones take `context`, and fail without it.
-    pub fn shake_hands(&mut self, context: Option<&SslContext>, budget: Duration, now: u64) {
+    /// Advances queued handshakes (at least one) until the time budget is used up. New handshakes fail without `context`.
+    pub fn advance_handshakes(&mut self, context: Option<&SslContext>, budget: Duration, now: u64) {
         let began = Instant::now();
         while self.has_backlog() {
             if let Some(finished) = self.handshakes.advance(context, &mut self.output) {
@@ -83,14 +83,14 @@ impl Server {
         }
     }
 
-    /// Sends one record. It is lost if the association has ended, like a datagram to a device that is switched off.
+    /// Sends one record. The record is silently dropped if the association has ended.
     pub fn send(&mut self, id: AssociationId, text: &[u8]) {
         self.associations.send(id, text, &mut self.output);
     }
 
-    /// Sets how long an association is kept.
-    pub fn set_standing(&mut self, id: AssociationId, standing: Standing, now: u64) {
-        self.associations.set_standing(id, standing, now, &mut self.output);
+    /// Sets the eviction class of an association, which decides how long it is kept.
+    pub fn set_eviction_class(&mut self, id: AssociationId, standing: EvictionClass, now: u64) {
+        self.associations.set_eviction_class(id, standing, now, &mut self.output);
     }
 
     /// The address that the device has now.
@@ -98,7 +98,7 @@ impl Server {
         self.associations.get(id).map(|it| it.path.remote)
     }
 
-    /// The PSK identity or the certificate of the device. It is known until the last event of the association is handled.
+    /// The PSK identity or the certificate of the device. Available until the association's last event has been handled.
     pub fn credential(&self, id: AssociationId) -> Option<Credential> {
         self.associations
             .get(id)
@@ -106,7 +106,7 @@ impl Server {
     }
 
     /// Sends close_notify to a device, and forgets its association.
-    pub fn end(&mut self, id: AssociationId) {
+    pub fn close_association(&mut self, id: AssociationId) {
         self.associations.close(id, &mut self.output);
     }
 
@@ -118,17 +118,17 @@ impl Server {
         self.associations.has_evictable().then_some(self.swept_at + SWEEP_MS.1)
     }
 
-    /// Repeats lost flights, and ends overdue handshakes and unused associations.
+    /// Retransmits lost handshake flights, and ends timed-out handshakes and idle associations.
     pub fn expire(&mut self, handshake_timeout: Duration, now: u64) {
         self.swept_at = now;
         self.handshakes.expire(handshake_timeout, now, &mut self.output);
         self.associations.expire(now, &mut self.output);
     }
 
-    /// Frees memory: ends most handshakes, and up to `count` associations without a session, those of strangers first.
-    pub fn shed(&mut self, count: usize) {
-        self.handshakes.shed(&mut self.output);
-        self.associations.shed(count, &mut self.output);
+    /// Frees memory: ends most handshakes, and up to `count` associations without a session, unauthenticated clients first.
+    pub fn free_memory(&mut self, count: usize) {
+        self.handshakes.abort_excess(&mut self.output);
+        self.associations.evict_oldest(count, &mut self.output);
     }
 
     /// Sends close_notify to all devices, and forgets them.

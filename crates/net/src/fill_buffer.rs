@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 /// A buffer of a fixed length that becomes an `Arc<[u8]>` when it is full.
 pub struct FillBuffer {
-    /// It has no other reference.
+    /// The storage. No other reference to this `Arc` exists.
     bytes: Arc<[MaybeUninit<u8>]>,
     filled: usize,
-    /// All bytes before `filled`, and all before this offset, are initialised.
+    /// End of the zeroed bytes. All bytes before this offset or before `filled` are initialised.
     cleared: usize,
 }
 
@@ -23,30 +23,30 @@ impl FillBuffer {
     }
 
     /// Returns the number of bytes until the buffer is full.
-    pub fn missing(&self) -> usize {
+    pub fn remaining_len(&self) -> usize {
         self.bytes.len() - self.filled
     }
 
     /// Appends as many bytes as fit, and returns their number.
     pub fn extend(&mut self, bytes: &[u8]) -> usize {
-        let (from, count) = (self.filled, bytes.len().min(self.missing()));
-        self.all()[from..from + count].write_copy_of_slice(&bytes[..count]);
+        let (from, count) = (self.filled, bytes.len().min(self.remaining_len()));
+        self.storage_mut()[from..from + count].write_copy_of_slice(&bytes[..count]);
         self.filled += count;
         count
     }
 
     /// Replaces the first bytes, which must exist.
     pub fn overwrite_front(&mut self, bytes: &[u8]) {
-        self.all()[..bytes.len()].write_copy_of_slice(bytes);
+        self.storage_mut()[..bytes.len()].write_copy_of_slice(bytes);
     }
 
-    /// Receives up to `most` bytes in one system call. If they fill the buffer, the call goes on into `behind`. Returns the bytes
-    /// of both.
+    /// Receives up to `most` bytes in one system call. If they fill the buffer, the same call continues into `behind`.
+    /// Returns the total number of bytes received.
     pub fn receive(&mut self, socket: BorrowedFd<'_>, most: usize, behind: &mut [u8]) -> io::Result<usize> {
-        let (from, length) = (self.filled, most.min(self.missing()));
-        let length_behind = if length == self.missing() { behind.len() } else { 0 };
+        let (from, length) = (self.filled, most.min(self.remaining_len()));
+        let length_behind = if length == self.remaining_len() { behind.len() } else { 0 };
         let pieces = [
-            libc::iovec { iov_base: self.all()[from..].as_mut_ptr().cast(), iov_len: length },
+            libc::iovec { iov_base: self.storage_mut()[from..].as_mut_ptr().cast(), iov_len: length },
             libc::iovec { iov_base: behind.as_mut_ptr().cast(), iov_len: length_behind },
         ];
         // SAFETY: both pieces lie within slices that this call borrows exclusively.
@@ -56,29 +56,29 @@ impl FillBuffer {
         Ok(count)
     }
 
-    /// Lets `read` fill up to `most` bytes. They are cleared for it, but no byte twice.
+    /// Lets `read` fill up to `most` bytes. The bytes are zeroed first, but each byte at most once.
     pub fn read_with(
         &mut self,
         most: usize,
         read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        let (from, to) = (self.filled, self.filled + most.min(self.missing()));
+        let (from, to) = (self.filled, self.filled + most.min(self.remaining_len()));
         let cleared = self.cleared.clamp(from, to);
-        self.all()[cleared..to].fill(MaybeUninit::new(0));
+        self.storage_mut()[cleared..to].fill(MaybeUninit::new(0));
         self.cleared = self.cleared.max(to);
-        // SAFETY: the range ends before `self.cleared`.
-        let count = read(unsafe { self.all()[from..to].assume_init_mut() })?.min(to - from);
+        // SAFETY: the range ends at or before `self.cleared`, so its bytes are initialised.
+        let count = read(unsafe { self.storage_mut()[from..to].assume_init_mut() })?.min(to - from);
         self.filled += count;
         Ok(count)
     }
 
-    /// Returns the bytes; `None` if some are missing.
+    /// Returns the bytes; `None` if the buffer is not full.
     pub fn finish(self) -> Option<Arc<[u8]>> {
-        // SAFETY: all bytes are before `filled`.
-        (self.missing() == 0).then(|| unsafe { self.bytes.assume_init() })
+        // SAFETY: the buffer is full, so all bytes are before `filled` and are initialised.
+        (self.remaining_len() == 0).then(|| unsafe { self.bytes.assume_init() })
     }
 
-    fn all(&mut self) -> &mut [MaybeUninit<u8>] {
+    fn storage_mut(&mut self) -> &mut [MaybeUninit<u8>] {
         Arc::get_mut(&mut self.bytes).expect("the buffer has no other reference")
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
 use crate::dial::{self, AsyncStream};
-use crate::http::{BODY_BYTES_MAX, explain};
+use crate::http::{BODY_BYTES_MAX, root_cause_text};
 use crate::tls::outbound::OutboundTls;
 
 /// Bytes before each message: a compression flag and the length.
@@ -44,12 +44,12 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// The way to a server.
+/// The address of a gRPC server, with the socket and TLS options for connections to it.
 #[derive(Clone)]
 pub struct Endpoint {
     /// Scheme, host and port.
     pub origin: String,
-    /// `None`: the options of [`dial::connect`].
+    /// Socket options; `None` keeps the defaults of [`dial::connect`].
     pub socket: Option<SocketOptions>,
     /// Signals that the server has closed a connection.
     pub closed: Arc<Notify>,
@@ -90,18 +90,19 @@ impl Endpoint {
         })
     }
 
-    /// `in_use` ends when the channel gives the connection up.
+    /// Opens an HTTP/2 connection. `in_use` becomes dangling when the channel discards the connection.
     async fn connect(&self, in_use: Weak<()>) -> Result<Sender, String> {
         let tcp = dial::connect(&self.host, self.port, 0).await?;
         if let Some(options) = self.socket {
-            configure(&tcp, options).map_err(|why| why.to_string())?;
+            apply_socket_options(&tcp, options).map_err(|why| why.to_string())?;
         }
         let io: Box<dyn AsyncStream> = match &self.tls {
             Some(tls) => tls.connect(tls.server_name(&self.host)?, tcp).await?,
             None => Box::new(tcp),
         };
-        let (sender, connection) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(io)).await.map_err(|why| explain(&why))?;
+        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(io))
+            .await
+            .map_err(|why| root_cause_text(&why))?;
         let closed = self.closed.clone();
         // This task ends when the last sender is dropped.
         tokio::spawn(async move {
@@ -114,7 +115,7 @@ impl Endpoint {
     }
 }
 
-/// One connection that concurrent calls share. A call opens it if it is closed.
+/// One HTTP/2 connection that concurrent calls share. A call reconnects if the connection is closed.
 pub struct Channel {
     endpoint: Endpoint,
     sender: Mutex<Option<(Sender, Arc<()>)>>,
@@ -125,7 +126,8 @@ impl Channel {
         Channel { endpoint, sender: Mutex::default() }
     }
 
-    /// Calls `method`, such as `etcdserverpb.KV/Range`. The answer may be [`BODY_BYTES_MAX`] longer than twice the request.
+    /// Calls `method`, such as `etcdserverpb.KV/Range`. The response limit is [`BODY_BYTES_MAX`] plus twice the request
+    /// size.
     pub async fn call(
         &self,
         method: &str,
@@ -136,30 +138,30 @@ impl Channel {
         let head = Request::post(format!("{}/{method}", self.endpoint.origin));
         let head = head.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
         let head = metadata.iter().fold(head, |head, (name, value)| head.header(*name, *value));
-        let length = u32::try_from(message.len()).map_err(|why| unreached(&why))?;
+        let length = u32::try_from(message.len()).map_err(|why| unreachable_failure(&why))?;
         let body = [&[0], length.to_be_bytes().as_slice(), message].concat();
-        let request = head.body(Full::from(body)).map_err(|why| unreached(&why))?;
+        let request = head.body(Full::from(body)).map_err(|why| unreachable_failure(&why))?;
         let bytes_max = BODY_BYTES_MAX + 2 * message.len();
         let exchange = async {
-            let (sender, is_new) = self.sender().await?;
+            let (sender, is_new) = self.connect_if_closed().await?;
             match send(sender, request.clone(), bytes_max).await {
-                // Servers and proxies end connections at a certain age, also while a request is on its way.
+                // Retry once: servers and proxies close connections at a maximum age, even while a request is in flight.
                 Err(Failure::Unreached(_)) if !is_new => {
-                    self.retire();
-                    send(self.sender().await?.0, request, bytes_max).await
+                    self.discard_connection();
+                    send(self.connect_if_closed().await?.0, request, bytes_max).await
                 }
                 outcome => outcome,
             }
         };
         timeout(limit, Box::pin(exchange)).await.unwrap_or_else(|_| {
             // The host may have vanished without closing the connection.
-            self.retire();
+            self.discard_connection();
             Err(Failure::TimedOut)
         })
     }
 
-    /// Returns the connection, and whether it is new.
-    async fn sender(&self) -> Result<(Sender, bool), Failure> {
+    /// Returns the shared connection, opening it if necessary, and whether it was just opened.
+    async fn connect_if_closed(&self) -> Result<(Sender, bool), Failure> {
         let mut shared = self.sender.lock().await;
         if let Some((open, _)) = shared.as_ref().filter(|(sender, _)| !sender.is_closed()) {
             return Ok((open.clone(), false));
@@ -170,8 +172,8 @@ impl Channel {
         Ok((shared.insert((new, in_use)).0.clone(), true))
     }
 
-    /// Gives later calls a new connection. Running calls keep theirs.
-    fn retire(&self) {
+    /// Discards the connection, so that later calls open a new one. Running calls continue on the old connection.
+    fn discard_connection(&self) {
         if let Ok(mut shared) = self.sender.try_lock() {
             *shared = None;
         }
@@ -179,18 +181,21 @@ impl Channel {
 }
 
 async fn send(mut sender: Sender, request: Request<Full<Bytes>>, bytes_max: usize) -> Result<Bytes, Failure> {
-    let answer = sender.send_request(request).await.map_err(|why| unreached(&why))?;
+    let answer = sender.send_request(request).await.map_err(|why| unreachable_failure(&why))?;
     // A refusal without a body has its status in the headers.
-    let (early, http_status) = (status(answer.headers()), answer.status());
-    let body = Limited::new(answer.into_body(), bytes_max).collect().await.map_err(|why| unreached(&*why))?;
-    match early.or_else(|| body.trailers().and_then(status)) {
-        Some((0, _)) => unframe(&body.to_bytes()).map_err(|why| Failure::Unreached(why.into())),
+    let (early, http_status) = (parse_grpc_status(answer.headers()), answer.status());
+    let body = Limited::new(answer.into_body(), bytes_max)
+        .collect()
+        .await
+        .map_err(|why| unreachable_failure(&*why))?;
+    match early.or_else(|| body.trailers().and_then(parse_grpc_status)) {
+        Some((0, _)) => strip_message_prefix(&body.to_bytes()).map_err(|why| Failure::Unreached(why.into())),
         Some((code, words)) => Err(Failure::Refused(code, words)),
         None => Err(Failure::Unreached(format!("it speaks no gRPC: {http_status}"))),
     }
 }
 
-fn unframe(body: &Bytes) -> Result<Bytes, &'static str> {
+fn strip_message_prefix(body: &Bytes) -> Result<Bytes, &'static str> {
     match body.split_first_chunk::<PREFIX_BYTES>() {
         None => Err("the answer is empty"),
         Some(([0, length @ ..], rest)) => {
@@ -201,13 +206,13 @@ fn unframe(body: &Bytes) -> Result<Bytes, &'static str> {
     }
 }
 
-fn status(headers: &HeaderMap) -> Option<(u32, String)> {
+fn parse_grpc_status(headers: &HeaderMap) -> Option<(u32, String)> {
     let code = headers.get("grpc-status")?.to_str().ok()?.parse().ok()?;
     let words = headers.get("grpc-message").and_then(|words| words.to_str().ok());
     Some((code, words.unwrap_or_default().to_owned()))
 }
 
-fn configure(tcp: &TcpStream, options: SocketOptions) -> std::io::Result<()> {
+fn apply_socket_options(tcp: &TcpStream, options: SocketOptions) -> std::io::Result<()> {
     let socket = socket2::SockRef::from(tcp);
     socket.set_keepalive(options.keepalive)?;
     options.recbuf.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
@@ -215,8 +220,8 @@ fn configure(tcp: &TcpStream, options: SocketOptions) -> std::io::Result<()> {
     tcp.set_nodelay(options.nodelay)
 }
 
-fn unreached(why: &dyn std::error::Error) -> Failure {
-    Failure::Unreached(explain(why))
+fn unreachable_failure(why: &dyn std::error::Error) -> Failure {
+    Failure::Unreached(root_cause_text(why))
 }
 
 #[cfg(test)]
@@ -225,7 +230,7 @@ mod tests {
 
     #[test]
     fn only_a_whole_and_plain_answer_counts() {
-        let message = |body: &'static [u8]| unframe(&Bytes::from_static(body)).ok();
+        let message = |body: &'static [u8]| strip_message_prefix(&Bytes::from_static(body)).ok();
         assert_eq!(message(b"\0\0\0\0\x02ab").as_deref(), Some(&b"ab"[..]));
         assert_eq!([b"", &b"\0\0\0\0\x03ab"[..], b"\x01\0\0\0\x02ab"].map(message), [None, None, None]);
     }

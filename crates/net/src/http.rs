@@ -12,5 +12,5 @@ mod retry_after;
 mod tests;
 
 pub use client::{Client, Request};
-pub use pool::{BODY_BYTES_MAX, ConnectError, Connection, Pool, Response, explain};
-pub use retry_after::{Pause, retry_after};
+pub use pool::{BODY_BYTES_MAX, ConnectError, Connection, Pool, Response, root_cause_text};
+pub use retry_after::{RetryAfterPause, parse_retry_after};

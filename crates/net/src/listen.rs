@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use platform::host::for_client;
+use platform::host::check_client_descriptor;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 /// Mode of a Unix socket: the user of the node and its group may connect.
@@ -20,7 +20,7 @@ const UNIX_MODE: u32 = 0o660;
 /// Maximum length of a Unix socket's path. It leaves space for the suffix of the temporary name.
 const UNIX_PATH_BYTES_MAX: usize = 103;
 
-/// Time after which a silent connection is accepted: the shortest that the kernel offers.
+/// Seconds after which a connection that has sent nothing is accepted anyway: the minimum that the kernel offers.
 const DEFER_SECONDS: libc::c_int = 1;
 
 /// A socket that clients connect to.
@@ -31,16 +31,16 @@ pub enum ListenSocket {
 }
 
 impl ListenSocket {
-    /// Accepts a client and returns its address. A client of a Unix socket has none: it counts as local.
+    /// Accepts a client and returns its address. A client of a Unix socket has no address, and gets that of localhost.
     pub fn accept(&self) -> io::Result<(crate::socket::Socket, SocketAddr)> {
         match self {
             ListenSocket::Tcp(socket) => {
                 let (tcp, peer) = socket.accept()?;
-                Ok((for_client(tcp)?.into(), peer))
+                Ok((check_client_descriptor(tcp)?.into(), peer))
             }
             ListenSocket::Unix(socket) => {
                 let (unix, _) = socket.accept()?;
-                Ok((for_client(unix)?.into(), SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))
+                Ok((check_client_descriptor(unix)?.into(), SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))
             }
         }
     }
@@ -89,7 +89,7 @@ impl Drop for SocketFile {
     fn drop(&mut self) {
         let there = fs::symlink_metadata(&self.path);
         if there.is_ok_and(|there| (there.dev(), there.ino()) == self.inode) {
-            // If it cannot be removed, the next start replaces it.
+            // If the socket file cannot be removed, the next start replaces it.
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -104,7 +104,7 @@ pub fn bind_unix(path: &Path, backlog: u32, shards: usize) -> io::Result<(Socket
         Ok(there) if !there.file_type().is_socket() => {
             return refused(io::ErrorKind::AlreadyExists, "is there and is no socket; move it away");
         }
-        Ok(_) => match connect_unix(path) {
+        Ok(_) => match probe_unix_listener(path) {
             // No process listens: the file is a leftover.
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => {}
             Ok(()) => return refused(io::ErrorKind::AddrInUse, "is in use by another process"),
@@ -137,7 +137,7 @@ pub fn bind_unix_replacing(
     socket.bind(&SockAddr::unix(staging)?).map_err(|e| {
         io::Error::new(e.kind(), format!("{} cannot be made: {e}; see to its directory", path.display()))
     })?;
-    let placed = listen_in_place(&socket, staging, path, backlog);
+    let placed = listen_and_rename(&socket, staging, path, backlog);
     if placed.is_err() {
         let _ = fs::remove_file(staging);
     }
@@ -149,7 +149,7 @@ pub fn bind_unix_replacing(
     Ok((file, handles.collect::<io::Result<_>>()?))
 }
 
-fn listen_in_place(socket: &Socket, staging: &Path, path: &Path, backlog: u32) -> io::Result<SocketFile> {
+fn listen_and_rename(socket: &Socket, staging: &Path, path: &Path, backlog: u32) -> io::Result<SocketFile> {
     fs::set_permissions(staging, fs::Permissions::from_mode(UNIX_MODE))?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     let made = fs::symlink_metadata(staging)?;
@@ -158,11 +158,11 @@ fn listen_in_place(socket: &Socket, staging: &Path, path: &Path, backlog: u32) -
 }
 
 /// Succeeds if a process listens on the path.
-fn connect_unix(path: &Path) -> io::Result<()> {
+fn probe_unix_listener(path: &Path) -> io::Result<()> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     match socket.connect(&SockAddr::unix(path)?) {
-        // Its backlog is full.
+        // A process listens, but its backlog is full.
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(()),
         outcome => outcome,
     }
@@ -171,7 +171,7 @@ fn connect_unix(path: &Path) -> io::Result<()> {
 /// Binds one socket for each shard to an address. Fails with `AddrInUse` if any other process has it, also another node.
 pub fn bind(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<ListenSocket>> {
     // Without SO_REUSEPORT the bind fails if any socket has the port, even one with SO_REUSEPORT.
-    let probe = socket(address, false)?;
+    let probe = bind_tcp_socket(address, false)?;
     let address = probe.local_addr()?.as_socket().unwrap_or(address);
     probe.listen(1)?;
     drop(probe);
@@ -182,7 +182,7 @@ pub fn bind(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<
 pub fn bind_additional(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<ListenSocket>> {
     (0..shards)
         .map(|_| {
-            let socket = socket(address, true)?;
+            let socket = bind_tcp_socket(address, true)?;
             defer_accept(&socket);
             socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
             Ok(ListenSocket::Tcp(mio::net::TcpListener::from_std(socket.into())))
@@ -190,21 +190,21 @@ pub fn bind_additional(address: SocketAddr, backlog: u32, shards: usize) -> io::
         .collect()
 }
 
-/// Checks that [`bind_additional`] will succeed. The socket does not listen, so it takes no client from the others.
+/// Checks that [`bind_additional`] will succeed. The test socket does not listen, so it takes no clients from other sockets.
 pub fn check_additional(address: SocketAddr) -> io::Result<()> {
-    socket(address, true).map(drop)
+    bind_tcp_socket(address, true).map(drop)
 }
 
-/// Returns true if the system does not let two independent sockets have these addresses.
-pub fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
-    // The wildcard of IPv6 also takes clients of IPv4.
+/// Returns true if the two addresses conflict, so that independent sockets cannot bind both.
+pub fn addresses_conflict(a: SocketAddr, b: SocketAddr) -> bool {
+    // The IPv6 wildcard address also accepts IPv4 clients.
     let covers = |a: SocketAddr, b: SocketAddr| a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4());
     a.port() == b.port() && a.port() != 0 && (a.ip() == b.ip() || covers(a, b) || covers(b, a))
 }
 
-/// Lets the kernel hold a connection back until its first bytes have arrived, as the client always speaks first. So a shard wakes
-/// once for a new client and not twice. After [`DEFER_SECONDS`] the connection is accepted without any, and its time limits
-/// begin. An error is ignored, as it only costs speed.
+/// Sets `TCP_DEFER_ACCEPT`: the kernel holds a connection back until its first bytes arrive, as the client always speaks
+/// first. So a shard wakes once for a new client, not twice. After [`DEFER_SECONDS`] the connection is accepted without
+/// data, and its timeouts begin. An error is ignored, as it only costs speed.
 #[allow(unsafe_code, reason = "no safe library has this option")]
 fn defer_accept(socket: &Socket) {
     let seconds: libc::c_int = DEFER_SECONDS;
@@ -222,7 +222,7 @@ fn defer_accept(socket: &Socket) {
 
 /// Binds a listening socket that no other process can share, for the port between nodes.
 pub fn bind_exclusive(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let socket = socket(address, false)?;
+    let socket = bind_tcp_socket(address, false)?;
     socket.listen(1024)?;
     Ok(socket.into())
 }
@@ -238,7 +238,7 @@ pub fn bind_udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     Ok(socket.into())
 }
 
-fn socket(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+fn bind_tcp_socket(address: SocketAddr, shared: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
     // Connections of the previous process in TIME_WAIT must not keep a node from starting.

@@ -1,14 +1,17 @@
-//! Ranges of the bytes of a vectored write.
+//! Functions that select byte ranges from the slices of a vectored write.
 
 use std::io::IoSlice;
 use std::ops::Range;
 
-pub fn length(pieces: &[IoSlice<'_>]) -> usize {
+pub fn total_length(pieces: &[IoSlice<'_>]) -> usize {
     pieces.iter().map(|piece| piece.len()).sum()
 }
 
-/// Returns the parts of the pieces that are in a range. None of them is empty.
-pub fn within<'a>(pieces: &'a [IoSlice<'_>], mut range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
+/// Returns the non-empty parts of `pieces` that lie in a byte range.
+pub fn slices_in_range<'a>(
+    pieces: &'a [IoSlice<'_>],
+    mut range: Range<usize>,
+) -> impl Iterator<Item = &'a [u8]> {
     pieces.iter().filter_map(move |piece| {
         let part = piece.get(range.start..range.end.min(piece.len()));
         range = range.start.saturating_sub(piece.len())..range.end.saturating_sub(piece.len());
@@ -19,13 +22,19 @@ pub fn within<'a>(pieces: &'a [IoSlice<'_>], mut range: Range<usize>) -> impl It
 #[inline]
 pub fn append(pieces: &[IoSlice<'_>], range: Range<usize>, to: &mut Vec<u8>) {
     to.reserve(range.len());
-    within(pieces, range).for_each(|part| to.extend_from_slice(part));
+    slices_in_range(pieces, range).for_each(|part| to.extend_from_slice(part));
 }
 
 /// Returns a range as one slice. It is copied into `scratch` only if it spans several pieces.
 #[inline]
-pub fn joined<'a>(pieces: &'a [IoSlice<'_>], range: Range<usize>, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-    if let Some(whole) = within(pieces, range.clone()).next().filter(|part| part.len() == range.len()) {
+pub fn contiguous_range<'a>(
+    pieces: &'a [IoSlice<'_>],
+    range: Range<usize>,
+    scratch: &'a mut Vec<u8>,
+) -> &'a [u8] {
+    if let Some(whole) =
+        slices_in_range(pieces, range.clone()).next().filter(|part| part.len() == range.len())
+    {
         return whole;
     }
     scratch.clear();
@@ -42,7 +51,7 @@ mod tests {
         let pieces = ["abc", "", "defg"].map(|text| IoSlice::new(text.as_bytes()));
         for (start, end) in (0..=7).flat_map(|start| (start..=7).map(move |end| (start, end))) {
             let mut scratch = Vec::new();
-            assert_eq!(joined(&pieces, start..end, &mut scratch), &b"abcdefg"[start..end]);
+            assert_eq!(contiguous_range(&pieces, start..end, &mut scratch), &b"abcdefg"[start..end]);
             assert_eq!(scratch.is_empty(), end <= 3 || start >= 3, "{start}..{end}");
         }
     }

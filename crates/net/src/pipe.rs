@@ -1,5 +1,5 @@
-//! A byte stream in memory between a client, which is a task or a thread, and a thread that polls. It needs no file descriptor, and
-//! no buffer while it is idle. Each direction has a limit, which provides back-pressure.
+//! An in-memory byte stream between a client (a task or a thread) and a server thread that polls. It needs no file
+//! descriptor, and no buffer while it is idle. Each direction has a limit, which provides back-pressure.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read};
@@ -9,30 +9,30 @@ use parking_lot::{Mutex, MutexGuard};
 use platform::inbox::Sender;
 use tokio::sync::Notify;
 
-/// Most bytes that wait for the thread, and for the task.
+/// Maximum number of buffered bytes in each direction: to the server (input), and to the client (output).
 const INPUT_BYTES_MAX: usize = 16 << 10;
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// Full output buffers that one pipe may take from a [`Reserve`] (4 MB, like the send buffer of a socket), and all pipes together.
+/// Maximum number of full output buffers from a [`BufferReserve`]: for one pipe (4 MB, like a socket), and for all pipes.
 const BACKLOG_BUFFERS_MAX: usize = 64;
 const RESERVE_BUFFERS: usize = 1024;
 
 /// Memory that pipes share for bursts of output. Each buffer in use holds a clone of the inner `Arc`, which counts them.
 #[derive(Default)]
-pub struct Reserve(Arc<()>);
+pub struct BufferReserve(Arc<()>);
 
 /// Full buffers that precede the current output of a pipe, the oldest first.
 struct Backlog {
-    reserve: Arc<Reserve>,
+    reserve: Arc<BufferReserve>,
     buffers: VecDeque<(Vec<u8>, Arc<()>)>,
 }
 
-/// The end of the task, which acts as the client. Dropping it closes the stream.
+/// The client's end of a pipe, used by an async task. Dropping it closes the stream.
 pub struct ClientEnd(Arc<Mutex<State>>, Arc<Notify>);
 
-/// The end of a client that never waits. It limits its input itself. The server reads all input, also after this end is dropped.
+/// The pipe end of a client that never waits, and limits its own sending. Sent bytes stay readable after it is dropped.
 pub struct PolledEnd(Arc<Mutex<State>>);
 
-/// The end of the thread. It behaves like a non-blocking socket. Dropping it closes the stream.
+/// The server thread's end of a pipe. It behaves like a non-blocking socket. Dropping it closes the stream.
 pub struct ServerEnd(Arc<Mutex<State>>);
 
 /// The server has closed the stream.
@@ -41,13 +41,14 @@ pub struct Closed;
 
 pub fn pipe() -> (ClientEnd, ServerEnd) {
     let changed = Arc::new(Notify::new());
-    let state = Arc::new(Mutex::new(State { client: Client::Task(changed.clone()), ..State::default() }));
+    let state =
+        Arc::new(Mutex::new(State { client: ClientWaker::Task(changed.clone()), ..State::default() }));
     (ClientEnd(state.clone(), changed), ServerEnd(state))
 }
 
-/// The way to wake the client.
+/// The means by which the server wakes the client end.
 #[derive(Clone, Default)]
-enum Client {
+enum ClientWaker {
     Task(Arc<Notify>),
     /// The inbox of a [`PolledEnd`], and its key.
     Polled(Sender<u32>, u32),
@@ -68,8 +69,8 @@ struct State {
     on_ready: Option<Box<dyn Fn() + Send>>,
     /// `on_ready` was called, and the server has not reacted yet.
     is_signalled: bool,
-    client: Client,
-    /// The [`PolledEnd`] wants news when all input is read.
+    client: ClientWaker,
+    /// True if the [`PolledEnd`] must be notified when the server has read all input.
     awaits_capacity: bool,
 }
 
@@ -78,16 +79,16 @@ fn wake_client(state: MutexGuard<'_, State>) {
     // The client may run at once, and needs the lock.
     drop(state);
     match client {
-        Client::Task(changed) => changed.notify_waiters(),
-        Client::Polled(inbox, key) => inbox.send(key),
-        Client::Gone => {}
+        ClientWaker::Task(changed) => changed.notify_waiters(),
+        ClientWaker::Polled(inbox, key) => inbox.send(key),
+        ClientWaker::Gone => {}
     }
 }
 
 impl State {
     fn take_output(&mut self) -> Vec<u8> {
         if self.output.len() == OUTPUT_BYTES_MAX {
-            self.signal();
+            self.wake_server();
         }
         match self.backlog.as_mut().and_then(|backlog| backlog.buffers.pop_front()) {
             Some((oldest, _)) => oldest,
@@ -95,8 +96,8 @@ impl State {
         }
     }
 
-    /// Returns whether the output takes another byte, which the caller then writes. So it is never empty behind a backlog.
-    fn make_capacity(&mut self) -> bool {
+    /// Returns whether the output has room, after moving a full buffer to the backlog. The caller must then write a byte.
+    fn make_output_room(&mut self) -> bool {
         if self.output.len() == OUTPUT_BYTES_MAX
             && let Some(Backlog { reserve, buffers }) = self.backlog.as_deref_mut()
             && buffers.len() < BACKLOG_BUFFERS_MAX
@@ -110,10 +111,10 @@ impl State {
 
     fn end_input(&mut self) {
         self.has_input_ended = true;
-        self.signal();
+        self.wake_server();
     }
 
-    fn signal(&mut self) {
+    fn wake_server(&mut self) {
         if let Some(on_ready) = self.on_ready.as_ref().filter(|_| !self.is_signalled) {
             self.is_signalled = true;
             on_ready();
@@ -124,23 +125,23 @@ impl State {
 impl ClientEnd {
     /// Sends all bytes. Waits while the server does not read.
     pub async fn send(&self, mut bytes: &[u8]) -> Result<(), Closed> {
-        self.until(|state| {
+        self.wait_until(|state| {
             if state.is_closed {
                 return Some(Err(Closed));
             }
             if let count @ 1.. = bytes.len().min(INPUT_BYTES_MAX - state.input.len()) {
                 state.input.extend(&bytes[..count]);
                 bytes = &bytes[count..];
-                state.signal();
+                state.wake_server();
             }
             bytes.is_empty().then_some(Ok(()))
         })
         .await
     }
 
-    /// Waits for output of the server, and takes all of it. Fails after the last bytes.
+    /// Waits for output of the server, and takes all of it. Fails once the output has ended and is empty.
     pub async fn receive(&self) -> Result<Vec<u8>, Closed> {
-        self.until(|state| {
+        self.wait_until(|state| {
             if state.output.is_empty() {
                 return state.has_output_ended.then_some(Err(Closed));
             }
@@ -149,27 +150,27 @@ impl ClientEnd {
         .await
     }
 
-    /// Ends the input of the server, which can still write.
+    /// Half-closes the stream: the server reads end of input, but can still write.
     pub fn finish(&self) {
         self.0.lock().end_input();
     }
 
-    /// Turns this end into one that sends `key` to an inbox whenever it has news.
-    pub fn polled(self, inbox: Sender<u32>, key: u32) -> PolledEnd {
+    /// Converts this end into a [`PolledEnd`], which is woken by sending `key` to `inbox`.
+    pub fn into_polled(self, inbox: Sender<u32>, key: u32) -> PolledEnd {
         let mut state = self.0.lock();
-        state.client = Client::Polled(inbox, key);
+        state.client = ClientWaker::Polled(inbox, key);
         if state.has_output_ended || !state.output.is_empty() {
             wake_client(state);
         }
         PolledEnd(self.0.clone())
     }
 
-    /// Waits until the server has closed the stream, also if output is left.
+    /// Waits until the server has closed the stream, even if unread output remains.
     pub async fn closed(&self) {
-        self.until(|state| state.is_closed.then_some(())).await;
+        self.wait_until(|state| state.is_closed.then_some(())).await;
     }
 
-    async fn until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
+    async fn wait_until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
             // This future gets every `notify_waiters` from its creation on.
             let changed = self.1.notified();
@@ -184,7 +185,7 @@ impl ClientEnd {
 impl Drop for ClientEnd {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        if let Client::Task(_) = state.client {
+        if let ClientWaker::Task(_) = state.client {
             state.is_closed = true;
             state.end_input();
         }
@@ -192,17 +193,17 @@ impl Drop for ClientEnd {
 }
 
 impl PolledEnd {
-    /// Appends to the input, unless that has ended. Returns the number of bytes that the server has not read.
+    /// Appends bytes to the server's input, unless the input has ended. Returns the number of bytes that are still unread.
     pub fn send(&self, bytes: &[u8]) -> usize {
         let mut state = self.0.lock();
         if !state.has_input_ended {
             state.input.extend(bytes);
-            state.signal();
+            state.wake_server();
         }
         state.input.len()
     }
 
-    /// Returns whether the server has read all input. If not, there is news when it has.
+    /// Returns whether the server has read all input. If not, this end is notified when it has.
     pub fn is_drained(&self) -> bool {
         let mut state = self.0.lock();
         state.awaits_capacity = !state.input.is_empty();
@@ -210,11 +211,11 @@ impl PolledEnd {
     }
 
     /// Lets the server write ahead into `reserve`, so a burst need not wait for the thread of this end.
-    pub fn use_reserve(&self, reserve: Arc<Reserve>) {
+    pub fn use_reserve(&self, reserve: Arc<BufferReserve>) {
         self.0.lock().backlog.get_or_insert_with(|| Box::new(Backlog { reserve, buffers: VecDeque::new() }));
     }
 
-    /// Takes one buffer of output, and tells whether it is the last. If more waits, there is news again.
+    /// Takes one buffer of output, and tells whether it is the last. If more output remains, this end is notified again.
     pub fn receive(&self) -> (Vec<u8>, bool) {
         let mut state = self.0.lock();
         let bytes = state.take_output();
@@ -225,12 +226,12 @@ impl PolledEnd {
         (bytes, false)
     }
 
-    /// Returns whether the server has ended its output, also if some is left.
+    /// Returns whether the server has ended its output, even if unread output remains.
     pub fn has_ended(&self) -> bool {
         self.0.lock().has_output_ended
     }
 
-    /// Ends the input of the server, which can still write.
+    /// Half-closes the stream: the server reads end of input, but can still write.
     pub fn finish(&self) {
         self.0.lock().end_input();
     }
@@ -239,21 +240,22 @@ impl PolledEnd {
 impl Drop for PolledEnd {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        (state.client, state.output, state.backlog) = (Client::Gone, Vec::new(), None);
+        (state.client, state.output, state.backlog) = (ClientWaker::Gone, Vec::new(), None);
         state.end_input();
     }
 }
 
 impl ServerEnd {
-    /// Has `on_ready` called now, and whenever a read or write may get further. After a call, [`Self::rearm`] allows the next one.
-    pub fn watch(&self, on_ready: impl Fn() + Send + 'static) {
+    /// Calls `on_ready` now, and whenever a read or write may make progress. After each call, [`Self::rearm`] enables the
+    /// next.
+    pub fn set_ready_callback(&self, on_ready: impl Fn() + Send + 'static) {
         let mut state = self.0.lock();
         state.on_ready = Some(Box::new(on_ready));
         state.is_signalled = false;
-        state.signal();
+        state.wake_server();
     }
 
-    /// Returns true if the client has ended the input.
+    /// Enables the next call of the ready callback. Returns true if the client has ended the input.
     pub fn rearm(&self) -> bool {
         let mut state = self.0.lock();
         state.is_signalled = false;
@@ -292,14 +294,14 @@ impl ServerEnd {
         if state.is_closed {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        if let Client::Gone = state.client {
+        if let ClientWaker::Gone = state.client {
             return Ok(pieces.iter().map(|piece| piece.len()).sum());
         }
         let (before, mut count) = (state.output.len(), 0);
         'pieces: for piece in pieces {
             let mut rest = &piece[..];
             while !rest.is_empty() {
-                if !state.make_capacity() {
+                if !state.make_output_room() {
                     break 'pieces;
                 }
                 let taken = rest.len().min(OUTPUT_BYTES_MAX - state.output.len());
@@ -357,7 +359,7 @@ mod tests {
     #[test]
     fn a_blocked_server_is_signalled_once_and_its_output_outlives_it() {
         let ((client, server), (ready, signals)) = (pipe(), mpsc::channel());
-        server.watch(move || ready.send(()).expect("the test listens"));
+        server.set_ready_callback(move || ready.send(()).expect("the test listens"));
         assert_eq!((signals.try_iter().count(), server.rearm()), (1, false));
         let write = |bytes: &[u8]| server.write(&[IoSlice::new(bytes)]).map_err(|e| e.kind());
         assert_eq!(write(&[1; OUTPUT_BYTES_MAX + 1]), Ok(OUTPUT_BYTES_MAX));
@@ -376,11 +378,11 @@ mod tests {
     #[test]
     fn a_burst_waits_in_the_reserve_and_arrives_in_order() {
         let (reserve, (sender, inbox)) =
-            (Arc::new(Reserve::default()), platform::inbox::inbox(Box::new(Notify::new())));
+            (Arc::new(BufferReserve::default()), platform::inbox::inbox(Box::new(Notify::new())));
         let burst: Vec<u8> = (0..251).cycle().take((BACKLOG_BUFFERS_MAX + 1) * OUTPUT_BYTES_MAX).collect();
         let filled = |expected: usize| {
             let (client, server) = pipe();
-            let client = client.polled(sender.clone(), 7);
+            let client = client.into_polled(sender.clone(), 7);
             client.use_reserve(reserve.clone());
             assert_eq!(server.write(&[IoSlice::new(&burst), IoSlice::new(b"more")]).ok(), Some(expected));
             client
@@ -400,7 +402,7 @@ mod tests {
     #[test]
     fn a_polled_client_gets_news_and_its_input_outlives_it() {
         let ((client, server), (sender, inbox)) = (pipe(), platform::inbox::inbox(Box::new(Notify::new())));
-        let (client, mut buffer) = (client.polled(sender, 7), [0; 4]);
+        let (client, mut buffer) = (client.into_polled(sender, 7), [0; 4]);
         let news = || {
             let mut keys = Vec::new();
             inbox.take(&mut keys);

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::socket::Socket;
-use crate::wire::retry;
+use crate::wire::retry_on_interrupt;
 
 /// The first bytes of version 2.
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -17,7 +17,7 @@ const LINE_BYTES_MAX: usize = 107;
 const HEAD_BYTES: usize = 16;
 /// Maximum length of a version 2 header that is accepted, with the addresses and further values.
 pub(crate) const HEADER_BYTES_MAX: usize = 4096;
-/// Minimum length of both versions: so much can be read before the version is known.
+/// Minimum header length of both versions: this many bytes can be read before the version is known.
 const FIRST_BYTES: usize = 12;
 
 /// The content of a header.
@@ -29,7 +29,7 @@ pub struct ProxyInfo {
     pub common_name: Option<String>,
 }
 
-/// An incomplete header of at most [`HEADER_BYTES_MAX`].
+/// A partly read PROXY header of at most [`HEADER_BYTES_MAX`] bytes.
 #[derive(Debug, Default)]
 pub struct Header(Vec<u8>);
 
@@ -38,14 +38,16 @@ impl Header {
     /// `UnexpectedEof` if the connection has ended.
     pub fn read(&mut self, socket: &mut Socket) -> io::Result<ProxyInfo> {
         loop {
-            let count = match self.missing()? {
-                Missing::Bytes(0) => return parse(&self.0).ok_or_else(|| bad("it cannot be understood")),
-                Missing::Bytes(count) => count,
-                Missing::RestOfLine => line_bytes(socket, LINE_BYTES_MAX - self.0.len())?,
+            let count = match self.missing_bytes()? {
+                MissingBytes::Bytes(0) => {
+                    return parse(&self.0).ok_or_else(|| invalid_header_error("it cannot be understood"));
+                }
+                MissingBytes::Bytes(count) => count,
+                MissingBytes::RestOfLine => peek_line_length(socket, LINE_BYTES_MAX - self.0.len())?,
             };
             let had = self.0.len();
             self.0.resize(had + count, 0);
-            let read = retry(|| socket.read(&mut self.0[had..]));
+            let read = retry_on_interrupt(|| socket.read(&mut self.0[had..]));
             self.0.truncate(had + read.as_ref().map_or(0, |count| *count));
             if read? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -53,51 +55,51 @@ impl Header {
         }
     }
 
-    /// Returns the number of bytes that certainly belong to the header.
-    fn missing(&self) -> io::Result<Missing> {
+    /// Returns how many more bytes can be read without reading beyond the header.
+    fn missing_bytes(&self) -> io::Result<MissingBytes> {
         let have = &self.0;
         let common = have.len().min(FIRST_BYTES);
         if have.is_empty() {
-            return Ok(Missing::Bytes(FIRST_BYTES));
+            return Ok(MissingBytes::Bytes(FIRST_BYTES));
         }
         if have[..common] == SIGNATURE[..common] {
             return match have.get(..HEAD_BYTES) {
-                None => Ok(Missing::Bytes(
+                None => Ok(MissingBytes::Bytes(
                     if common < FIRST_BYTES { FIRST_BYTES } else { HEAD_BYTES } - have.len(),
                 )),
                 Some(head) => {
                     let whole = HEAD_BYTES + usize::from(u16::from_be_bytes([head[14], head[15]]));
                     if whole > HEADER_BYTES_MAX {
-                        return Err(bad("it is longer than 4096 bytes"));
+                        return Err(invalid_header_error("it is longer than 4096 bytes"));
                     }
-                    Ok(Missing::Bytes(whole - have.len()))
+                    Ok(MissingBytes::Bytes(whole - have.len()))
                 }
             };
         }
         let word = b"PROXY ";
         let common = have.len().min(word.len());
         if have[..common] != word[..common] {
-            return Err(bad("it is neither of version 1 nor of version 2"));
+            return Err(invalid_header_error("it is neither of version 1 nor of version 2"));
         }
         if have.len() < FIRST_BYTES {
-            return Ok(Missing::Bytes(FIRST_BYTES - have.len()));
+            return Ok(MissingBytes::Bytes(FIRST_BYTES - have.len()));
         }
         match (have.ends_with(b"\n"), have.len() < LINE_BYTES_MAX) {
-            (true, _) => Ok(Missing::Bytes(0)),
-            (false, true) => Ok(Missing::RestOfLine),
-            (false, false) => Err(bad("its line does not end")),
+            (true, _) => Ok(MissingBytes::Bytes(0)),
+            (false, true) => Ok(MissingBytes::RestOfLine),
+            (false, false) => Err(invalid_header_error("its line does not end")),
         }
     }
 }
 
-enum Missing {
+enum MissingBytes {
     Bytes(usize),
     /// The bytes up to the end of the line.
     RestOfLine,
 }
 
-/// Returns how many of the waiting bytes belong to the line: all if they do not contain its end.
-fn line_bytes(socket: &Socket, most: usize) -> io::Result<usize> {
+/// Peeks at the socket and returns the number of bytes up to the line end, or all available bytes if there is none.
+fn peek_line_length(socket: &Socket, most: usize) -> io::Result<usize> {
     let mut waiting = [0; LINE_BYTES_MAX];
     let (_, count) = rustix::io::retry_on_intr(|| {
         rustix::net::recv(socket, &mut waiting[..most], rustix::net::RecvFlags::PEEK)
@@ -110,7 +112,7 @@ fn line_bytes(socket: &Socket, most: usize) -> io::Result<usize> {
     }
 }
 
-fn bad(why: &str) -> io::Error {
+fn invalid_header_error(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the PROXY header: {why}"))
 }
 
@@ -186,8 +188,8 @@ fn common_name(extras: &[u8]) -> Option<Option<String>> {
         if kind != SSL {
             continue;
         }
-        // The flags tell whether the client has shown a certificate, on this connection or in this session. 0 follows if it was
-        // verified.
+        // The flags tell whether the client has presented a certificate, on this connection or in this TLS session. The next
+        // four bytes are 0 if the certificate was verified.
         let (flags, rest) = value.split_first()?;
         let (verified, rest) = rest.split_at_checked(4)?;
         for inner in tlvs(rest) {

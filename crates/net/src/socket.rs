@@ -15,7 +15,7 @@ pub enum Socket {
     Unix(UnixStream),
 }
 
-/// Bytes and segments with data of a TCP connection, with those of TLS and WebSocket.
+/// Counts of bytes and data segments of a TCP connection, including the overhead of TLS and WebSocket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketTraffic {
     pub bytes_in: u64,
@@ -35,13 +35,13 @@ macro_rules! either {
 }
 
 impl Socket {
-    /// Returns what the kernel has counted on a TCP connection: nothing on Unix sockets.
+    /// Returns the kernel's traffic counters for a TCP connection; zeros for a Unix socket.
     #[allow(unsafe_code, reason = "no safe library has this option")]
     pub fn traffic(&self) -> SocketTraffic {
-        // SAFETY: the structure consists of integers.
+        // SAFETY: the structure consists of integers, so all zeros is a valid value.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
         let mut length = size_of_val(&info) as libc::socklen_t;
-        // SAFETY: the socket is open. The kernel writes at most `length` bytes; older ones write less.
+        // SAFETY: the socket is open. The kernel writes at most `length` bytes; older kernels write less.
         let failed = unsafe {
             let info = (&raw mut info).cast();
             libc::getsockopt(self.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info, &raw mut length)

@@ -9,11 +9,11 @@ use crate::pipe::ServerEnd;
 use crate::proxy::{self, ProxyInfo};
 use crate::socket::Socket;
 use crate::tls::listener::StreamTls;
-use crate::tls::weak::Weaknesses;
-use crate::websocket::{Forwarded, WebRules, WebStream};
+use crate::tls::weak::TlsWeaknesses;
+use crate::websocket::{ForwardedAddress, WebSocketRules, WebStream};
 use crate::wire::Wire;
 
-/// Maximum TLS records without data that one [`Stream::read`] handles.
+/// Maximum number of TLS records without data that one [`Stream::read`] handles.
 pub(crate) const EMPTY_RECORDS_MAX: usize = 16;
 
 /// A non-blocking byte stream of a client. Its methods return `WouldBlock` instead of waiting.
@@ -31,24 +31,24 @@ pub enum Stream {
 
 /// Protocols between the socket and MQTT.
 #[derive(Clone, Default)]
-pub struct Layers {
+pub struct TransportLayers {
     pub tls: Option<Arc<StreamTls>>,
-    pub web: Option<Arc<WebRules>>,
+    pub web: Option<Arc<WebSocketRules>>,
 }
 
 /// A stream that waits for its PROXY header.
 pub struct AwaitingProxy {
     socket: Option<Socket>,
     header: proxy::Header,
-    layers: Layers,
+    layers: TransportLayers,
 }
 
 impl Stream {
     /// Creates the stream of an accepted connection.
-    pub fn new(socket: Socket, layers: Layers) -> Stream {
+    pub fn new(socket: Socket, layers: TransportLayers) -> Stream {
         let wire = match layers.tls {
             None => Wire::plain(socket),
-            Some(config) => Wire::client(socket, config),
+            Some(config) => Wire::accept_client_tls(socket, config),
         };
         match layers.web {
             None => Stream::Wire(wire),
@@ -57,7 +57,7 @@ impl Stream {
     }
 
     /// Creates a stream that begins with a PROXY header.
-    pub fn behind_proxy(socket: Socket, layers: Layers) -> Stream {
+    pub fn behind_proxy(socket: Socket, layers: TransportLayers) -> Stream {
         let header = proxy::Header::default();
         Stream::AwaitingProxy(Box::new(AwaitingProxy { socket: Some(socket), header, layers }))
     }
@@ -80,18 +80,18 @@ impl Stream {
         tls.peer_certificate()
     }
 
-    /// Returns the outdated parts of the client's TLS.
-    pub fn weaknesses(&mut self) -> Weaknesses {
+    /// Returns the outdated algorithms and parameters that the client's TLS connection uses.
+    pub fn tls_weaknesses(&mut self) -> TlsWeaknesses {
         match self.wire() {
             Some(Wire::Client(tls)) => tls.weaknesses(),
-            _ => Weaknesses::default(),
+            _ => TlsWeaknesses::default(),
         }
     }
 
     /// Returns the client's address that a proxy has named in the upgrade request. Later calls return `None`.
-    pub fn forwarded(&mut self) -> Option<Forwarded> {
+    pub fn take_forwarded_address(&mut self) -> Option<ForwardedAddress> {
         let Stream::Web(web) = self else { return None };
-        web.forwarded()
+        web.take_forwarded_address()
     }
 
     /// Returns whether the TLS handshake is not done yet.
@@ -99,16 +99,16 @@ impl Stream {
         matches!(self.wire(), Some(Wire::Client(tls)) if tls.is_handshaking())
     }
 
-    /// Goes on with the TLS handshake. Returns true when it is done, and false if the client has ended the stream.
-    pub fn shake_hands(&mut self) -> io::Result<bool> {
+    /// Advances the TLS handshake. Returns true when it is done, and false if the client has ended the stream.
+    pub fn advance_handshake(&mut self) -> io::Result<bool> {
         match self.wire() {
-            Some(Wire::Client(tls)) => tls.shake_hands(),
+            Some(Wire::Client(tls)) => tls.advance_handshake(),
             _ => Ok(true),
         }
     }
 
     /// Returns the socket if MQTT runs directly on it.
-    pub fn plain(&self) -> Option<BorrowedFd<'_>> {
+    pub fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
         let Stream::Wire(Wire::Plain(socket)) = self else { return None };
         Some(socket.as_fd())
     }
@@ -129,10 +129,10 @@ impl Stream {
         }
     }
 
-    /// Replaces the limits for strangers by those of the listener, as the client has logged in.
-    pub fn logged_in(&mut self) {
+    /// Replaces the limits for unauthenticated clients by the listener's limits, after the client has authenticated.
+    pub fn mark_authenticated(&mut self) {
         if let Stream::Web(web) = self {
-            web.logged_in();
+            web.mark_authenticated();
         }
     }
 
@@ -141,18 +141,18 @@ impl Stream {
     pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Stream::AwaitingProxy(_) => Err(io::ErrorKind::WouldBlock.into()),
-            Stream::Wire(wire) => wire.read_within(buffer, EMPTY_RECORDS_MAX),
+            Stream::Wire(wire) => wire.read_bounded(buffer, EMPTY_RECORDS_MAX),
             Stream::Web(web) => web.read(buffer),
             Stream::Pipe(pipe) => pipe.read(buffer),
         }
     }
 
-    /// Returns whether a read that has not filled its buffer may have left input, which a poll of the socket does not announce.
-    pub fn may_hold_more(&self) -> bool {
+    /// Returns whether input may remain after a short read, although polling the socket does not report it.
+    pub fn may_have_buffered_input(&self) -> bool {
         match self {
             Stream::AwaitingProxy(_) | Stream::Pipe(_) => false,
-            Stream::Wire(wire) => wire.may_hold_more(),
-            Stream::Web(web) => web.may_hold_more(),
+            Stream::Wire(wire) => wire.may_have_buffered_input(),
+            Stream::Web(web) => web.may_have_buffered_input(),
         }
     }
 
@@ -179,13 +179,13 @@ impl Stream {
     pub fn flush(&mut self) -> io::Result<bool> {
         match self {
             Stream::AwaitingProxy(_) | Stream::Pipe(_) => Ok(true),
-            Stream::Wire(wire) => wire.push(),
-            Stream::Web(web) => web.push(),
+            Stream::Wire(wire) => wire.flush_unsent(),
+            Stream::Web(web) => web.flush_unsent(),
         }
     }
 
-    /// Ends the stream in the protocols of the layers: TLS close_notify, WebSocket close. The socket is closed when the stream is
-    /// dropped.
+    /// Ends the stream in each layer, with a WebSocket close frame and a TLS close_notify. The socket is closed when the
+    /// stream is dropped.
     pub fn finish(&mut self) {
         match self {
             Stream::Web(web) => web.finish(),

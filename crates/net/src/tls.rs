@@ -31,5 +31,5 @@ mod suites;
 pub mod watch;
 pub mod weak;
 
-pub use endpoint::{TlsFiles, client, install_provider, provider, server};
+pub use endpoint::{TlsFiles, client_config, crypto_provider, install_provider, server_config};
 pub use error::TlsError;

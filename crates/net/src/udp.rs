@@ -1,5 +1,5 @@
-//! Datagrams in batches: one system call reads or writes many. Each has its local address, as a host with several addresses must
-//! answer from the one that the device has used.
+//! UDP in batches: one system call reads or writes many datagrams. Each datagram has its local address, because a host with
+//! several addresses must answer from the address that the device has used.
 #![allow(unsafe_code, reason = "the standard library has neither batches nor control messages")]
 
 use std::collections::VecDeque;
@@ -10,14 +10,14 @@ use std::os::fd::AsRawFd;
 
 use socket2::{SockAddr, SockRef};
 
-/// Most datagrams of one system call.
+/// Maximum number of datagrams in one system call.
 pub const BATCH_MAX: usize = 32;
-/// Larger than any datagram, so none is cut. Only the pages that datagrams reach take memory. It is no power of two, as the slots
-/// would share the same lines of the processor's cache.
+/// Size of a receive slot: larger than any datagram, so none is truncated. Only touched pages take memory. It is not a power
+/// of two, because the slots would then compete for the same CPU cache lines.
 const SLOT_BYTES: usize = (64 << 10) + 128;
-/// All devices share the kernel's buffers of one socket. `net.core.rmem_max` and `wmem_max` limit this size.
+/// Default size of the kernel's socket buffers, which all devices share. `net.core.rmem_max` and `wmem_max` cap it.
 const BUFFER_BYTES: usize = 4 << 20;
-/// Most bytes that wait for a socket.
+/// Maximum number of bytes that are queued for sending on one socket.
 const UNSENT_BYTES_MAX: usize = 8 << 20;
 /// An outbox that grows to this size sends without waiting for [`Outbox::flush`].
 const FLUSH_BYTES: usize = 1 << 20;
@@ -25,13 +25,13 @@ const FLUSH_BYTES: usize = 1 << 20;
 const UNSENT_BYTES_KEPT: usize = 256 << 10;
 
 /// Aligned space for the control messages with the local address.
-type Control = [u64; 10];
+type ControlMessageBuffer = [u64; 10];
 
-/// Both ends of a datagram. IPv4 addresses are never mapped to IPv6.
+/// The remote and local address of a datagram. IPv4 addresses are never mapped to IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Path {
     pub remote: SocketAddr,
-    /// `None`: the kernel chooses.
+    /// The local IP address; with `None` the kernel chooses it.
     pub local: Option<IpAddr>,
 }
 
@@ -41,43 +41,47 @@ pub fn bind(address: SocketAddr, recbuf: Option<usize>, sndbuf: Option<usize>) -
     SockRef::from(&socket).set_recv_buffer_size(recbuf.unwrap_or(BUFFER_BYTES))?;
     SockRef::from(&socket).set_send_buffer_size(sndbuf.unwrap_or(BUFFER_BYTES))?;
     if address.ip().is_unspecified() {
-        enable(&socket, libc::IPPROTO_IP, libc::IP_PKTINFO)?;
+        enable_socket_option(&socket, libc::IPPROTO_IP, libc::IP_PKTINFO)?;
         if address.is_ipv6() {
-            enable(&socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO)?;
+            enable_socket_option(&socket, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO)?;
         }
     }
     Ok(socket)
 }
 
-fn enable(socket: &UdpSocket, level: i32, option: i32) -> io::Result<()> {
+fn enable_socket_option(socket: &UdpSocket, level: i32, option: i32) -> io::Result<()> {
     let on = 1_i32;
     // SAFETY: the kernel reads the 4 bytes of `on` during the call.
-    count_of(unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), 4) })
-        .map(drop)
+    check_syscall_result(unsafe {
+        libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), 4)
+    })
+    .map(drop)
 }
 
-fn count_of(result: i32) -> io::Result<usize> {
+fn check_syscall_result(result: i32) -> io::Result<usize> {
     usize::try_from(result).map_err(|_| io::Error::last_os_error())
 }
 
 /// The datagrams of one read.
-pub struct Batch {
+pub struct ReceiveBatch {
     slots: Vec<u8>,
     received: Vec<(Path, usize)>,
 }
 
-impl Default for Batch {
-    fn default() -> Batch {
-        Batch { slots: vec![0; BATCH_MAX * SLOT_BYTES], received: Vec::new() }
+impl Default for ReceiveBatch {
+    fn default() -> ReceiveBatch {
+        ReceiveBatch { slots: vec![0; BATCH_MAX * SLOT_BYTES], received: Vec::new() }
     }
 }
 
-impl Batch {
-    /// Replaces the datagrams by new ones, and returns their number. Fewer than [`BATCH_MAX`] mean that no more wait.
+impl ReceiveBatch {
+    /// Receives a new batch of datagrams and returns their number. Fewer than [`BATCH_MAX`] means that the socket is
+    /// drained.
     pub fn receive(&mut self, socket: &UdpSocket) -> io::Result<usize> {
         self.received.clear();
         // SAFETY: these structures consist of integers and raw pointers.
-        let mut parts: [(libc::sockaddr_in6, libc::iovec, Control); BATCH_MAX] = unsafe { zeroed() };
+        let mut parts: [(libc::sockaddr_in6, libc::iovec, ControlMessageBuffer); BATCH_MAX] =
+            unsafe { zeroed() };
         let mut headers: [libc::mmsghdr; BATCH_MAX] = unsafe { zeroed() };
         let slots = self.slots.chunks_exact_mut(SLOT_BYTES);
         for ((header, (name, piece, control)), slot) in headers.iter_mut().zip(&mut parts).zip(slots) {
@@ -86,10 +90,10 @@ impl Batch {
             (header.msg_namelen, header.msg_name) = (size_of_val(name) as _, std::ptr::from_mut(name).cast());
             (header.msg_iovlen, header.msg_iov) = (1, piece);
             (header.msg_controllen, header.msg_control) =
-                (size_of::<Control>() as _, control.as_mut_ptr().cast());
+                (size_of::<ControlMessageBuffer>() as _, control.as_mut_ptr().cast());
         }
         // SAFETY: each header points to buffers of the stated lengths, which outlive the call.
-        let count = count_of(unsafe {
+        let count = check_syscall_result(unsafe {
             libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), BATCH_MAX as _, 0, std::ptr::null_mut())
         })?;
         for header in &headers[..count] {
@@ -160,7 +164,7 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Queues a datagram. It is lost if too many wait that the socket has not taken.
+    /// Queues a datagram. The datagram is dropped if the outbox is full.
     pub fn push(&mut self, socket: &UdpSocket, path: &Path, datagram: &[u8]) {
         let before = self.size();
         if before > UNSENT_BYTES_MAX {
@@ -169,7 +173,7 @@ impl Outbox {
         }
         self.bytes.extend_from_slice(datagram);
         self.datagrams.push_back((path.remote.into(), path.local, datagram.len()));
-        // A socket that is full gets only one such try, as the queue then stays above the mark.
+        // Flush only when crossing the threshold, so that a full socket is not retried for each datagram.
         if before < FLUSH_BYTES && self.size() >= FLUSH_BYTES {
             self.flush(socket);
         }
@@ -183,7 +187,7 @@ impl Outbox {
         self.datagrams.is_empty()
     }
 
-    /// Returns the number of datagrams since the last call that found the outbox full, or that the kernel has refused.
+    /// Returns and resets the number of datagrams that were dropped because the outbox was full or the kernel refused them.
     pub fn take_lost(&mut self) -> u64 {
         std::mem::take(&mut self.lost)
     }
@@ -217,7 +221,7 @@ impl Outbox {
 
     fn send_batch(&self, socket: &UdpSocket, mut bytes: &[u8]) -> io::Result<usize> {
         // SAFETY: these structures consist of integers and raw pointers.
-        let mut parts: [(libc::iovec, Control); BATCH_MAX] = unsafe { zeroed() };
+        let mut parts: [(libc::iovec, ControlMessageBuffer); BATCH_MAX] = unsafe { zeroed() };
         let mut headers: [libc::mmsghdr; BATCH_MAX] = unsafe { zeroed() };
         for ((header, (piece, control)), (remote, local, length)) in
             headers.iter_mut().zip(&mut parts).zip(&self.datagrams)
@@ -232,26 +236,33 @@ impl Outbox {
                 Some(IpAddr::V4(ip)) => {
                     let address = libc::in_addr { s_addr: u32::from_ne_bytes(ip.octets()) };
                     let info = libc::in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: address, ipi_addr: address };
-                    attach(header, control, (libc::IPPROTO_IP, libc::IP_PKTINFO), info);
+                    set_control_message(header, control, (libc::IPPROTO_IP, libc::IP_PKTINFO), info);
                 }
                 Some(IpAddr::V6(ip)) => {
                     let info = libc::in6_pktinfo {
                         ipi6_addr: libc::in6_addr { s6_addr: ip.octets() },
                         ipi6_ifindex: 0,
                     };
-                    attach(header, control, (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO), info);
+                    set_control_message(header, control, (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO), info);
                 }
             }
         }
         let count = self.datagrams.len().min(BATCH_MAX);
-        // SAFETY: so many headers point to buffers of the stated lengths, which the kernel only reads.
-        count_of(unsafe { libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as _, 0) })
+        // SAFETY: the first `count` headers point to buffers of the stated lengths, which the kernel only reads.
+        check_syscall_result(unsafe {
+            libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as _, 0)
+        })
     }
 }
 
-/// Gives a header one control message, of a level and a type.
-fn attach<T>(header: &mut libc::msghdr, control: &mut Control, kind: (i32, i32), data: T) {
-    const { assert!(2 * size_of::<libc::cmsghdr>() + size_of::<T>() <= size_of::<Control>()) };
+/// Adds one control message (`cmsg`) with the given level and type to a message header.
+fn set_control_message<T>(
+    header: &mut libc::msghdr,
+    control: &mut ControlMessageBuffer,
+    kind: (i32, i32),
+    data: T,
+) {
+    const { assert!(2 * size_of::<libc::cmsghdr>() + size_of::<T>() <= size_of::<ControlMessageBuffer>()) };
     let message = control.as_mut_ptr().cast::<libc::cmsghdr>();
     // SAFETY: `control` is aligned for the message, and large enough.
     unsafe {
@@ -266,9 +277,10 @@ fn attach<T>(header: &mut libc::msghdr, control: &mut Control, kind: (i32, i32),
 /// Sends a datagram to the socket's own port in each IPv4 network that the socket is bound to.
 pub fn broadcast(socket: &UdpSocket, datagram: &[u8]) -> io::Result<()> {
     let bound = socket.local_addr()?;
-    let networks =
-        networks()?.into_iter().filter(|(own, _)| bound.ip().is_unspecified() || bound.ip() == *own);
-    // Only these datagrams may be broadcasts, and no answer to a forged address.
+    let networks = broadcast_networks()?
+        .into_iter()
+        .filter(|(own, _)| bound.ip().is_unspecified() || bound.ip() == *own);
+    // Allow broadcasts only for these datagrams, so that an answer to a forged address is never broadcast.
     socket.set_broadcast(true)?;
     let errors: Vec<_> =
         networks.filter_map(|(_, all)| socket.send_to(datagram, (all, bound.port())).err()).collect();
@@ -276,13 +288,13 @@ pub fn broadcast(socket: &UdpSocket, datagram: &[u8]) -> io::Result<()> {
     errors.into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Returns the IPv4 addresses of the host that have a broadcast address, each with that.
-fn networks() -> io::Result<Vec<(Ipv4Addr, Ipv4Addr)>> {
+/// Returns each IPv4 address of the host that has a broadcast address, together with that broadcast address.
+fn broadcast_networks() -> io::Result<Vec<(Ipv4Addr, Ipv4Addr)>> {
     let (mut first, mut networks) = (std::ptr::null_mut(), Vec::new());
     let wanted = (libc::IFF_UP | libc::IFF_BROADCAST) as u32;
     // SAFETY: the list is valid until it is freed. Each address is null, or has the type that its family names.
     unsafe {
-        count_of(libc::getifaddrs(&raw mut first))?;
+        check_syscall_result(libc::getifaddrs(&raw mut first))?;
         let address = |name: *mut libc::sockaddr| {
             let is_ipv4 = i32::from(name.as_ref()?.sa_family) == libc::AF_INET;
             is_ipv4.then(|| ipv4(name.cast::<libc::sockaddr_in>().read_unaligned().sin_addr))
@@ -336,7 +348,7 @@ mod tests {
                 device.send(datagram).unwrap();
             }
             let (mut batch, mut outbox, mut count, began) =
-                (Batch::default(), Outbox::default(), 0, Instant::now());
+                (ReceiveBatch::default(), Outbox::default(), 0, Instant::now());
             outbox.push(&server, &Path { remote: "127.0.0.1:0".parse().unwrap(), local: None }, b"refused");
             while count < sent.len() && began.elapsed() < PATIENCE {
                 count += batch.receive(&server).unwrap_or(0);
@@ -359,7 +371,7 @@ mod tests {
 
     #[test]
     fn each_network_has_its_broadcast_address_and_loopback_has_none() {
-        for (own, all) in networks().unwrap() {
+        for (own, all) in broadcast_networks().unwrap() {
             assert!(
                 !own.is_loopback() && own & all == own && all.to_bits().trailing_ones() >= 2,
                 "{own} {all}"

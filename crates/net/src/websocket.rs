@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use crate::stream::EMPTY_RECORDS_MAX;
 use crate::wire::Wire;
-use framed::Framed;
-use request::Answer;
+use framed::OpenWebSocket;
+use request::UpgradeOutcome;
 
 /// Maximum bytes of the upgrade request that one read takes.
 const REQUEST_READ_BYTES: usize = 2048;
 
 /// Rules of a WebSocket listener (`listener.ws.NAME.*`).
 #[derive(Clone, Debug)]
-pub struct WebRules {
+pub struct WebSocketRules {
     /// Path of the upgrade request, such as `/mqtt`.
     pub path: String,
     /// Subprotocols in order of preference.
@@ -31,19 +31,19 @@ pub struct WebRules {
     pub subprotocol_required: bool,
     /// Maximum length of a message, both before and after its decompression.
     pub message_bytes_max: usize,
-    /// Web pages that may connect; `None`: all.
-    pub origins: Option<Origins>,
+    /// The origins of web pages that may connect; `None`: all.
+    pub origins: Option<AllowedOrigins>,
     /// Headers in which a proxy names the client's address and port. An empty name: the header is ignored.
     pub address_header: String,
     pub port_header: String,
     /// Compression for clients that offer it; `None`: off.
     pub compression: Option<config::Deflate>,
-    pub content: Content,
+    pub content: InnerProtocol,
 }
 
 /// The protocol inside a WebSocket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Content {
+pub enum InnerProtocol {
     /// A stream of bytes in binary messages.
     #[default]
     Mqtt,
@@ -51,17 +51,17 @@ pub enum Content {
     Stomp,
 }
 
-/// Web pages that may connect.
+/// The origins of web pages that may connect.
 #[derive(Clone, Debug, Default)]
-pub struct Origins {
+pub struct AllowedOrigins {
     pub allowed: Vec<String>,
     /// Whether clients without an Origin header may connect. Only browsers send one.
     pub absence: bool,
 }
 
-/// Address of a client, as a proxy has named it.
+/// The address and port of a client, as a proxy has reported them in HTTP headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Forwarded {
+pub struct ForwardedAddress {
     pub address: Option<IpAddr>,
     pub port: Option<u16>,
 }
@@ -71,41 +71,41 @@ pub struct WebStream {
     wire: Wire,
     state: State,
     /// The address that a proxy has named in the upgrade request, until it is taken.
-    forwarded: Option<Forwarded>,
+    forwarded: Option<ForwardedAddress>,
 }
 
 enum State {
     /// The upgrade request is incomplete.
     Upgrading {
-        rules: Arc<WebRules>,
+        rules: Arc<WebSocketRules>,
         head: Vec<u8>,
     },
-    Open(Framed),
+    Open(OpenWebSocket),
     /// The request was no upgrade and has been answered. Further input is discarded.
     Refused,
 }
 
 impl WebStream {
     /// Creates a stream that awaits the upgrade request on `wire`.
-    pub fn new(wire: Wire, rules: Arc<WebRules>) -> WebStream {
+    pub fn new(wire: Wire, rules: Arc<WebSocketRules>) -> WebStream {
         WebStream { wire, state: State::Upgrading { rules, head: Vec::new() }, forwarded: None }
     }
 
-    pub fn logged_in(&mut self) {
+    pub fn mark_authenticated(&mut self) {
         if let State::Open(framed) = &mut self.state {
             framed.is_logged_in = true;
         }
     }
 
     /// Takes the address that a proxy has named in the upgrade request.
-    pub fn forwarded(&mut self) -> Option<Forwarded> {
+    pub fn take_forwarded_address(&mut self) -> Option<ForwardedAddress> {
         self.forwarded.take()
     }
 
-    /// See [`crate::stream::Stream::may_hold_more`].
-    pub fn may_hold_more(&self) -> bool {
+    /// See [`crate::stream::Stream::may_have_buffered_input`].
+    pub fn may_have_buffered_input(&self) -> bool {
         let State::Open(framed) = &self.state else { return true };
-        framed.may_hold_more()
+        framed.may_have_buffered_input()
     }
 
     /// See [`crate::stream::Stream::has_unsent`].
@@ -117,30 +117,33 @@ impl WebStream {
         &mut self.wire
     }
 
-    /// Reads like [`crate::stream::Stream::read`]. Fails with `ConnectionRefused` after a plain HTTP request. It has been
-    /// answered, and the connection must be closed so that the answer arrives.
+    /// Reads like [`crate::stream::Stream::read`]. Fails with `ConnectionRefused` after answering a plain HTTP request. The
+    /// caller must then close the connection in a way that lets the response arrive.
     pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (rules, head) = match &mut self.state {
             State::Open(framed) => return framed.read(&mut self.wire, buffer),
-            State::Refused => return self.wire.read_within(buffer, EMPTY_RECORDS_MAX),
+            State::Refused => return self.wire.read_bounded(buffer, EMPTY_RECORDS_MAX),
             State::Upgrading { rules, head } => (rules, head),
         };
         let (seen, capacity) = (head.len(), buffer.len().min(REQUEST_READ_BYTES));
-        match self.wire.read_within(&mut buffer[..capacity], EMPTY_RECORDS_MAX)? {
+        match self.wire.read_bounded(&mut buffer[..capacity], EMPTY_RECORDS_MAX)? {
             0 => return Ok(0),
             count => head.extend_from_slice(&buffer[..count]),
         }
-        let answer =
-            if request::may_end(head, seen) { request::answer(head, rules) } else { Answer::Incomplete };
+        let answer = if request::may_be_complete(head, seen) {
+            request::answer_request(head, rules)
+        } else {
+            UpgradeOutcome::Incomplete
+        };
         match answer {
-            Answer::Incomplete => Err(io::ErrorKind::Interrupted.into()),
-            Answer::Upgrade { request, response, forwarded, compression } => {
-                self.forwarded = (forwarded != Forwarded::default()).then_some(forwarded);
-                self.state = State::Open(Framed::new(head.split_off(request), rules, compression));
+            UpgradeOutcome::Incomplete => Err(io::ErrorKind::Interrupted.into()),
+            UpgradeOutcome::Upgrade { request, response, forwarded, compression } => {
+                self.forwarded = (forwarded != ForwardedAddress::default()).then_some(forwarded);
+                self.state = State::Open(OpenWebSocket::new(head.split_off(request), rules, compression));
                 self.respond(&response)?;
                 self.read(buffer)
             }
-            Answer::Refusal { status, response } => {
+            UpgradeOutcome::Refusal { status, response } => {
                 self.state = State::Refused;
                 self.respond(&response)?;
                 let why = format!("a plain HTTP request, answered with {status}");
@@ -149,7 +152,7 @@ impl WebStream {
         }
     }
 
-    /// A new socket has capacity for a response, so any error ends the connection, also `WouldBlock`.
+    /// Sends the HTTP response. A new socket has room for it, so any error ends the connection, even `WouldBlock`.
     fn respond(&mut self, response: &[u8]) -> io::Result<()> {
         self.wire.write_all(response).map_err(io::Error::other)
     }
@@ -160,9 +163,9 @@ impl WebStream {
         framed.write(&mut self.wire, pieces)
     }
 
-    pub fn push(&mut self) -> io::Result<bool> {
-        let State::Open(framed) = &mut self.state else { return self.wire.push() };
-        framed.writer.push(&mut self.wire)
+    pub fn flush_unsent(&mut self) -> io::Result<bool> {
+        let State::Open(framed) = &mut self.state else { return self.wire.flush_unsent() };
+        framed.writer.flush_unsent(&mut self.wire)
     }
 
     pub fn finish(&mut self) {

@@ -28,17 +28,20 @@ impl Wire {
     }
 
     /// Creates the server side of TLS with a client. Reads perform the handshake.
-    pub fn client(socket: Socket, config: Arc<StreamTls>) -> Wire {
+    pub fn accept_client_tls(socket: Socket, config: Arc<StreamTls>) -> Wire {
         Wire::Client(Box::new(InboundTls::accept(socket, config)))
     }
 
-    /// Creates the server side of a link.
-    pub fn link_from(socket: impl Into<Socket>, config: Arc<ServerConfig>) -> Result<Wire, rustls::Error> {
+    /// Creates the TLS server side of a link between nodes.
+    pub fn accept_link_tls(
+        socket: impl Into<Socket>,
+        config: Arc<ServerConfig>,
+    ) -> Result<Wire, rustls::Error> {
         Ok(Wire::Link(Box::new(LinkTls::new(socket.into(), ServerConnection::new(config)?.into()))))
     }
 
-    /// Creates the client side of a link. The certificate of the other node must be valid for `name`.
-    pub fn link_to(
+    /// Creates the TLS client side of a link between nodes. The certificate of the other node must be valid for `name`.
+    pub fn connect_link_tls(
         socket: impl Into<Socket>,
         config: Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -60,11 +63,11 @@ impl Wire {
         !matches!(self, Wire::Plain(_))
     }
 
-    /// See [`crate::stream::Stream::may_hold_more`].
-    pub fn may_hold_more(&self) -> bool {
+    /// See [`crate::stream::Stream::may_have_buffered_input`].
+    pub fn may_have_buffered_input(&self) -> bool {
         match self {
             Wire::Plain(_) => false,
-            Wire::Client(tls) => tls.may_hold_more(),
+            Wire::Client(tls) => tls.may_have_buffered_input(),
             Wire::Link(_) => true,
         }
     }
@@ -78,7 +81,7 @@ impl Wire {
         }
     }
 
-    /// Returns whether TLS holds bytes that the socket did not take. Only [`Wire::push`] sends them.
+    /// Returns whether TLS buffers bytes that the socket did not take. Only [`Wire::flush_unsent`] sends them.
     pub fn has_unsent(&self) -> bool {
         match self {
             Wire::Plain(_) => false,
@@ -87,22 +90,22 @@ impl Wire {
         }
     }
 
-    /// Sends the bytes that TLS holds. Returns true if nothing is left.
-    pub fn push(&mut self) -> io::Result<bool> {
+    /// Sends the bytes that TLS has buffered. Returns true if nothing is left.
+    pub fn flush_unsent(&mut self) -> io::Result<bool> {
         match self {
             Wire::Plain(_) => Ok(true),
-            Wire::Client(tls) => tls.push(),
-            Wire::Link(tls) => tls.push(),
+            Wire::Client(tls) => tls.flush_unsent(),
+            Wire::Link(tls) => tls.flush_unsent(),
         }
     }
 
     /// Reads, but handles at most `empty_records_max` TLS records without data, and then fails with `Interrupted`. So a peer that
     /// sends only such records does not keep others waiting.
-    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
+    pub(crate) fn read_bounded(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
         match self {
-            Wire::Plain(socket) => retry(|| socket.read(buffer)),
-            Wire::Client(tls) => tls.read_within(buffer, empty_records_max),
-            Wire::Link(tls) => tls.read_within(buffer, empty_records_max),
+            Wire::Plain(socket) => retry_on_interrupt(|| socket.read(buffer)),
+            Wire::Client(tls) => tls.read_bounded(buffer, empty_records_max),
+            Wire::Link(tls) => tls.read_bounded(buffer, empty_records_max),
         }
     }
 
@@ -129,7 +132,7 @@ impl AsRawFd for Wire {
 
 impl Read for Wire {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read_within(buffer, usize::MAX)
+        self.read_bounded(buffer, usize::MAX)
     }
 }
 
@@ -140,19 +143,19 @@ impl Write for Wire {
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Wire::Plain(socket) => retry(|| socket.write_vectored(pieces)),
+            Wire::Plain(socket) => retry_on_interrupt(|| socket.write_vectored(pieces)),
             Wire::Client(tls) => tls.write_vectored(pieces),
             Wire::Link(tls) => tls.write_vectored(pieces),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.push()? { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
+        if self.flush_unsent()? { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 }
 
 /// Repeats a call that a signal has interrupted.
-pub fn retry(mut io: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
+pub fn retry_on_interrupt(mut io: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
     loop {
         match io() {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
@@ -166,7 +169,7 @@ pub fn retry(mut io: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
 pub(crate) fn write_some(socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
     let mut sent = 0;
     while sent < bytes.len() {
-        match retry(|| socket.write(&bytes[sent..])) {
+        match retry_on_interrupt(|| socket.write(&bytes[sent..])) {
             Ok(count) => sent += count,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
             Err(error) => return Err(error),
@@ -176,6 +179,6 @@ pub(crate) fn write_some(socket: &mut impl Write, bytes: &[u8]) -> io::Result<us
 }
 
 /// Returns the error for input that violates a protocol.
-pub(crate) fn invalid(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+pub(crate) fn invalid_data_error(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause)
 }

@@ -12,29 +12,29 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use store::{Space, Store, StoreError};
 
-use crate::alarms::problems::{Problems, row_of};
+use crate::alarms::problems::{ActiveProblems, problem_kind_of};
 
-/// Maximum number of active alarms that are no problems. Clients can cause one each.
+/// Maximum number of active alarms that are not classified as problems. The limit exists because each client can cause one.
 const ACTIVE_MAX: usize = 1000;
 
-/// One alarm, with the fields that 4.4 publishes.
+/// One alarm, with the fields that EMQ X 4.4 publishes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alarm {
-    /// The condition. At most one alarm of each name is active.
+    /// Name of the alarm condition. At most one alarm of each name is active.
     pub name: String,
-    /// Facts for programs.
+    /// Machine-readable details.
     pub details: Value,
-    /// Text for people.
+    /// Human-readable description.
     pub message: String,
-    /// Microseconds since 1970. No two alarms of a node have the same time.
+    /// Activation time in microseconds since 1970. It is unique among the alarms of a node.
     pub activated_at: u64,
-    /// Microseconds since 1970; `None` while the alarm is active.
+    /// Deactivation time in microseconds since 1970; `None` while the alarm is active.
     pub deactivated_at: Option<u64>,
 }
 
 impl Alarm {
     /// Returns the last level of the topic under which the alarm is published: `activate` or `deactivate`.
-    pub fn word(&self) -> &'static str {
+    pub fn topic_suffix(&self) -> &'static str {
         if self.deactivated_at.is_none() { "activate" } else { "deactivate" }
     }
 
@@ -54,18 +54,18 @@ impl Alarm {
 /// Active and past alarms of this node.
 pub struct Alarms {
     active: BTreeMap<String, Alarm>,
-    /// From the earliest to the latest, by their beginning.
+    /// Deactivated alarms, ordered by activation time, oldest first.
     past: VecDeque<Alarm>,
-    problems: Problems,
+    problems: ActiveProblems,
     settings: config::Alarms,
-    records: Records,
+    records: AlarmStorage,
     publish: Option<Box<dyn Fn(Alarm)>>,
 }
 
 impl Alarms {
-    /// Reads the alarms on disk. An alarm that was active when the node stopped is past.
+    /// Loads the alarms from disk. Alarms that were active when the node stopped are moved to the history.
     pub fn open(store: &Store, disk: Disk, settings: config::Alarms) -> Result<Alarms, StoreError> {
-        let records = Records { space: store.space("alarms")?, disk };
+        let records = AlarmStorage { space: store.space("alarms")?, disk };
         let mut past = VecDeque::new();
         for record in store.scan(&records.space)? {
             let (key, value) = record?;
@@ -74,7 +74,7 @@ impl Alarms {
                 continue;
             };
             if alarm.deactivated_at.is_none() {
-                alarm.deactivated_at = Some(now());
+                alarm.deactivated_at = Some(now_micros());
                 records.put(&alarm);
             }
             past.push_back(alarm);
@@ -82,12 +82,12 @@ impl Alarms {
         let mut alarms = Alarms {
             active: BTreeMap::new(),
             past,
-            problems: Problems::default(),
+            problems: ActiveProblems::default(),
             settings,
             records,
             publish: None,
         };
-        alarms.forget_old();
+        alarms.prune_history();
         Ok(alarms)
     }
 
@@ -99,25 +99,27 @@ impl Alarms {
     /// Applies new settings, also to the past alarms.
     pub fn configure(&mut self, settings: config::Alarms) {
         self.settings = settings;
-        self.forget_old();
+        self.prune_history();
     }
 
     /// Activates an alarm, unless one of that name is active.
     pub fn activate(&mut self, name: &str, details: Value, message: String) {
-        if self.active.contains_key(name) || (self.active.len() >= ACTIVE_MAX && row_of(name).is_none()) {
+        if self.active.contains_key(name)
+            || (self.active.len() >= ACTIVE_MAX && problem_kind_of(name).is_none())
+        {
             return;
         }
         if self.settings.actions.log {
             tracing::warn!("Alarm {name} is activated, {message}");
         }
-        let activated_at = self.next_time();
+        let activated_at = self.unique_activation_time();
         let alarm = Alarm { name: name.to_owned(), details, message, activated_at, deactivated_at: None };
         self.records.put(&alarm);
         self.active.insert(alarm.name.clone(), alarm.clone());
-        self.report(alarm);
+        self.announce_change(alarm);
     }
 
-    /// Activates an alarm, or replaces the facts of the active one. The new facts reach the disk and `$SYS` when it ends.
+    /// Activates an alarm, or updates it if it is active. Updated details reach the disk and `$SYS` only on deactivation.
     pub fn update(&mut self, name: &str, details: Value, message: String) {
         match self.active.get_mut(name) {
             Some(alarm) => (alarm.details, alarm.message) = (details, message),
@@ -125,20 +127,20 @@ impl Alarms {
         }
     }
 
-    /// Adds a past alarm that never was active, without a log line or a message: an event that needs no operator now.
+    /// Records an event that needs no operator action in the alarm history, without logging or publishing it.
     pub fn add_to_history(&mut self, name: &str, details: Value, message: String) {
-        let at = self.next_time();
+        let at = self.unique_activation_time();
         let alarm =
             Alarm { name: name.to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
         self.records.put(&alarm);
         self.past.push_back(alarm);
-        self.forget_old();
+        self.prune_history();
     }
 
     /// Returns a time of activation that no other alarm has.
-    fn next_time(&self) -> u64 {
+    fn unique_activation_time(&self) -> u64 {
         let latest = self.active.values().chain(&self.past).map(|alarm| alarm.activated_at).max();
-        now().max(latest.map_or(0, |at| at + 1))
+        now_micros().max(latest.map_or(0, |at| at + 1))
     }
 
     /// Deactivates an alarm. Returns `false` if none of that name is active.
@@ -147,12 +149,12 @@ impl Alarms {
         if self.settings.actions.log {
             tracing::warn!("Alarm {name} is deactivated");
         }
-        alarm.deactivated_at = Some(now().max(alarm.activated_at));
+        alarm.deactivated_at = Some(now_micros().max(alarm.activated_at));
         self.records.put(&alarm);
         let at = self.past.partition_point(|past| past.activated_at < alarm.activated_at);
         self.past.insert(at, alarm.clone());
-        self.forget_old();
-        self.report(alarm);
+        self.prune_history();
+        self.announce_change(alarm);
         true
     }
 
@@ -161,26 +163,26 @@ impl Alarms {
         self.active.values()
     }
 
-    /// Returns a view of the problems among the active alarms, for other threads.
-    pub fn problems(&self) -> Problems {
+    /// Returns a handle through which other threads can read the active alarms that are classified as problems.
+    pub fn problems(&self) -> ActiveProblems {
         self.problems.clone()
     }
 
-    /// Returns the past alarms, the latest first.
-    pub fn past(&mut self) -> impl Iterator<Item = &Alarm> {
-        self.forget_old();
+    /// Returns the deactivated alarms, newest first.
+    pub fn history(&mut self) -> impl Iterator<Item = &Alarm> {
+        self.prune_history();
         self.past.iter().rev()
     }
 
-    /// Deletes the past alarms.
-    pub fn clear_past(&mut self) {
+    /// Deletes the history of deactivated alarms.
+    pub fn clear_history(&mut self) {
         for alarm in std::mem::take(&mut self.past) {
             self.records.remove(&alarm);
         }
     }
 
-    /// Sets the alarm about listeners that are closed because of a fault. Each fault is the listener with the reason; none
-    /// deactivates the alarm.
+    /// Sets the alarm about listeners that are closed because of a fault. Each fault is a listener id and a reason. An empty
+    /// list deactivates the alarm.
     pub fn set_listener_faults(&mut self, faults: &[(String, String)]) {
         let (of_mqtt, of_gateways): (Vec<_>, Vec<_>) =
             faults.iter().partition(|(id, _)| id.starts_with("mqtt:"));
@@ -196,8 +198,8 @@ impl Alarms {
         }
     }
 
-    /// Raises the alarm about settings of EMQX 5 that keep clients out and have no effect here, if there are any.
-    pub fn set_ignored_access(&mut self, settings: &[String]) {
+    /// Raises an alarm if the configuration has access control settings of EMQX 5, which this broker ignores.
+    pub fn warn_ignored_access_settings(&mut self, settings: &[String]) {
         if !settings.is_empty() {
             let message = format!("Settings of EMQX 5 are not applied: {}", settings.join("; "));
             self.activate("access_settings_ignored", json!({ "settings": settings }), message);
@@ -214,10 +216,11 @@ impl Alarms {
         self.update("high_memory_usage", json!({ "used": used, "limit": limit }), message);
     }
 
-    /// Deletes the past alarms that are beyond the limits of the settings.
-    fn forget_old(&mut self) {
+    /// Deletes the deactivated alarms that exceed the configured history size or age.
+    fn prune_history(&mut self) {
         let config::Alarms { size_limit, validity_period, .. } = self.settings;
-        let oldest = now().saturating_sub(u64::try_from(validity_period.as_micros()).unwrap_or(u64::MAX));
+        let oldest =
+            now_micros().saturating_sub(u64::try_from(validity_period.as_micros()).unwrap_or(u64::MAX));
         let records = &self.records;
         self.past.retain(|alarm| {
             let is_kept = alarm.deactivated_at.is_some_and(|at| at > oldest);
@@ -233,7 +236,8 @@ impl Alarms {
         }
     }
 
-    /// Returns the position of the past alarm to delete first. An alarm that comes and goes must not displace that of a dead member.
+    /// Returns the index of the oldest past alarm of the most frequent kind, so that a flapping alarm cannot evict rare
+    /// ones.
     fn oldest_of_most_frequent(&self) -> Option<usize> {
         let mut counts = BTreeMap::<&str, (usize, Reverse<usize>)>::new();
         for (at, alarm) in self.past.iter().enumerate() {
@@ -243,8 +247,8 @@ impl Alarms {
         counts.into_values().max().map(|(_, Reverse(at))| at)
     }
 
-    fn report(&self, alarm: Alarm) {
-        if row_of(&alarm.name).is_some() {
+    fn announce_change(&self, alarm: Alarm) {
+        if problem_kind_of(&alarm.name).is_some() {
             self.problems.set(self.active.keys().map(String::as_str));
         }
         if let Some(publish) = self.publish.as_ref().filter(|_| self.settings.actions.publish) {
@@ -254,12 +258,12 @@ impl Alarms {
 }
 
 /// The alarms on disk. The key of each is the time of its activation.
-struct Records {
+struct AlarmStorage {
     space: Space,
     disk: Disk,
 }
 
-impl Records {
+impl AlarmStorage {
     fn put(&self, alarm: &Alarm) {
         let value = serde_json::to_vec(alarm).expect("an alarm always becomes JSON").into();
         self.write(Change::Put { key: alarm.activated_at.to_be_bytes().into(), value });
@@ -274,8 +278,8 @@ impl Records {
     }
 }
 
-/// Microseconds since 1970.
-fn now() -> u64 {
+/// Returns the current time in microseconds since 1970.
+fn now_micros() -> u64 {
     Clock::epoch().0 * 1000
 }
 
@@ -310,7 +314,9 @@ mod tests {
         let reports = Rc::new(RefCell::new(Vec::new()));
         let sink = reports.clone();
         with_alarms(dir.path(), config::Alarms::default(), |alarms| {
-            alarms.on_change(Box::new(move |alarm| sink.borrow_mut().push((alarm.word(), alarm.to_json()))));
+            alarms.on_change(Box::new(move |alarm| {
+                sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))
+            }));
             alarms.deactivate("partition");
             for node in ["a@h", "b@h"] {
                 let message = format!("Partition occurs at node {node}");
@@ -338,9 +344,12 @@ mod tests {
             alarms.deactivate("node_down/a@h");
             of_clients.iter().for_each(|name| alarms.activate(name, json!({}), String::new()));
             alarms.activate("sessions_no_quorum", json!({}), String::new());
-            assert_eq!(alarms.problems().rows()[0].alarm, "sessions_no_quorum");
+            assert_eq!(alarms.problems().kinds()[0].alarm, "sessions_no_quorum");
             assert!(of_clients.iter().all(|name| alarms.deactivate(name)));
-            assert_eq!(names(alarms.past()), ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]);
+            assert_eq!(
+                names(alarms.history()),
+                ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]
+            );
         });
     }
 
@@ -354,22 +363,22 @@ mod tests {
             }
             assert!(["d", "c", "b", "a"].iter().all(|name| alarms.deactivate(name)));
             assert_eq!(
-                (names(alarms.active()), names(alarms.past())),
+                (names(alarms.active()), names(alarms.history())),
                 (vec!["lasting".into()], vec!["d".into(), "c".into(), "b".into()])
             );
         });
         with_alarms(dir.path(), settings, |alarms| {
             assert_eq!(
-                (alarms.active().count(), names(alarms.past())),
+                (alarms.active().count(), names(alarms.history())),
                 (0, vec!["lasting".into(), "d".into(), "c".into()])
             );
-            assert!(alarms.past().all(|alarm| alarm.deactivated_at >= Some(alarm.activated_at)));
-            alarms.clear_past();
+            assert!(alarms.history().all(|alarm| alarm.deactivated_at >= Some(alarm.activated_at)));
+            alarms.clear_history();
             alarms.activate("after", json!({}), "after".into());
         });
         let settings = config::Alarms { validity_period: Duration::ZERO, ..settings };
         with_alarms(dir.path(), settings, |alarms| {
-            assert_eq!(alarms.past().count(), 0);
+            assert_eq!(alarms.history().count(), 0);
         });
     }
 }

@@ -1,12 +1,12 @@
-//! Whether a node takes clients and the sessions of other nodes.
+//! The availability of a node: whether it accepts clients, and sessions handed off by other nodes.
 
 use std::sync::Arc;
 
 use mqtt::Reason;
 
-/// The part of its life that a node is in.
+/// The lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Phase {
+pub enum LifecyclePhase {
     /// The listeners are not open yet.
     #[default]
     Starting,
@@ -14,33 +14,36 @@ pub enum Phase {
     Stopping,
 }
 
-/// The step of an evacuation, a rebalance or a stop that a node has reached.
+/// The extent to which a node still accepts clients and sessions during an evacuation, a rebalance or a stop.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Availability {
     #[default]
     Serving,
-    /// Health checks fail and offered sessions are declined, but clients are still admitted.
+    /// Health checks fail and session handoffs from other nodes are declined, but clients can still connect.
     Unavailable,
-    /// Clients are refused too.
+    /// Like `Unavailable`, but new clients are also refused.
     Refusing { server_reference: Option<Arc<str>> },
 }
 
 /// The phase and the availability of a node.
 #[derive(Debug, Default)]
 pub struct ServiceState {
-    pub(crate) phase: Phase,
+    pub(crate) phase: LifecyclePhase,
     pub(crate) availability: Availability,
 }
 
 impl ServiceState {
     pub(crate) fn is_serving(&self) -> bool {
-        self.phase == Phase::Running && self.availability == Availability::Serving
+        self.phase == LifecyclePhase::Running && self.availability == Availability::Serving
     }
 
     /// The reason code for new clients, if they are refused.
-    pub(crate) fn refusal(&self) -> Option<Reason> {
-        let reason =
-            if self.phase == Phase::Stopping { Reason::ServerUnavailable } else { Reason::UseAnotherServer };
+    pub(crate) fn refusal_reason(&self) -> Option<Reason> {
+        let reason = if self.phase == LifecyclePhase::Stopping {
+            Reason::ServerUnavailable
+        } else {
+            Reason::UseAnotherServer
+        };
         matches!(self.availability, Availability::Refusing { .. }).then_some(reason)
     }
 
@@ -52,32 +55,32 @@ impl ServiceState {
     }
 }
 
-/// The stance of a peer towards the sessions of this node.
+/// The handoff status of a peer: whether it accepts sessions that this node wants to hand off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stance {
-    /// It takes offered sessions.
+pub enum HandoffStatus {
+    /// The peer accepts offered sessions.
     Recipient,
-    /// It starts, is drained, lacks memory or disk, or does not answer.
+    /// The peer is starting, is being drained, lacks memory or disk space, or does not answer.
     NotNow,
     Stopping,
-    /// It runs a release that takes a session only together with its client.
+    /// The peer runs an older release, which accepts a session only when the client connects to it.
     Outdated,
 }
 
-impl Stance {
+impl HandoffStatus {
     pub(crate) fn encode(self) -> [u8; 1] {
         match self {
-            Stance::NotNow | Stance::Outdated => [0],
-            Stance::Recipient => [1],
-            Stance::Stopping => [2],
+            HandoffStatus::NotNow | HandoffStatus::Outdated => [0],
+            HandoffStatus::Recipient => [1],
+            HandoffStatus::Stopping => [2],
         }
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Stance {
+    pub(crate) fn decode(bytes: &[u8]) -> HandoffStatus {
         match bytes.first() {
-            Some(1) => Stance::Recipient,
-            Some(2) => Stance::Stopping,
-            _ => Stance::NotNow,
+            Some(1) => HandoffStatus::Recipient,
+            Some(2) => HandoffStatus::Stopping,
+            _ => HandoffStatus::NotNow,
         }
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker::Stamp;
 use broker::delayed::key;
-pub use broker::delayed::{Key, due};
+pub use broker::delayed::{Key, due_time};
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
@@ -22,48 +22,48 @@ use tokio::sync::{Notify, oneshot};
 use platform::Clock;
 use platform::disk::{Callback, Change, Disk, Write};
 
-/// Most messages of a batch. The shard does other work between two batches.
+/// Maximum number of messages in a batch. The shard does other work between two batches.
 const BATCH_MAX: usize = 256;
-/// Most bytes of a batch, up to one message more.
+/// Maximum size of a batch in bytes. The last message of a batch may exceed it.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Longest sleep while a message waits: the system clock may be set.
+/// Maximum sleep time while a delayed message is waiting, because the system clock may be adjusted.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// Longest time for which later messages wait until the replicated sessions have a batch.
+/// Maximum time that later messages wait for the Raft log to commit an earlier batch.
 pub const LOG_LIMIT: Duration = Duration::from_secs(1);
 
 /// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
-pub struct Delayed {
-    /// The Raft log gets copies of them, and they stay with a node that joins a cluster.
+pub struct DelayedStore {
+    /// True if the messages are also copied to the Raft log. The node then keeps them when it joins a cluster.
     pub has_copies: bool,
     store: Store,
     space: Space,
     disk: Disk,
-    /// Most messages that may wait.
+    /// Maximum number of stored delayed messages.
     messages_max: AtomicU64,
-    /// Messages on disk, or in transit there.
+    /// Number of messages that are on disk or being written.
     count: AtomicU64,
-    /// No record is before this key. A scan from the beginning would pass all removed records that the store has not purged yet.
+    /// Lower bound of the stored keys. Scans start here, to skip deleted records that the store has not purged yet.
     first: Mutex<Key>,
     /// Notified when a message is due before all others.
     is_sooner: Notify,
 }
 
-/// Messages that are due, and the keys to remove once they are published. The keys of unreadable records are the last ones.
+/// Messages that are due, and the keys to remove once they are published. Keys of unreadable records come last.
 #[derive(Default)]
-struct Batch {
+struct DueBatch {
     keys: Vec<Key>,
     messages: Vec<Message>,
 }
 
-impl Batch {
-    fn bytes(&self) -> usize {
+impl DueBatch {
+    fn size_in_bytes(&self) -> usize {
         size_of_val(&*self.keys) + self.messages.iter().map(|message| message.as_bytes().len()).sum::<usize>()
     }
 }
 
-impl Delayed {
+impl DelayedStore {
     /// Opens the messages on disk.
-    pub fn open(store: &Store, disk: Disk, messages_max: Option<u64>) -> Result<Delayed, StoreError> {
+    pub fn open(store: &Store, disk: Disk, messages_max: Option<u64>) -> Result<DelayedStore, StoreError> {
         let space = store.space("delayed")?;
         let mut count = 0;
         for record in store.scan(&space)? {
@@ -71,7 +71,7 @@ impl Delayed {
             count += 1;
         }
         let (count, first) = (AtomicU64::new(count), Mutex::new(0));
-        Ok(Delayed {
+        Ok(DelayedStore {
             has_copies: false,
             store: store.clone(),
             space,
@@ -83,22 +83,23 @@ impl Delayed {
         })
     }
 
-    /// Sets the most messages that may wait; `None`: no limit.
+    /// Sets the maximum number of stored delayed messages; `None`: no limit.
     pub fn set_limit(&self, messages_max: Option<u64>) {
         self.messages_max.store(messages_max.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Returns the number of messages that wait.
+    /// Returns the number of stored delayed messages.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of further messages that may wait.
-    pub fn room(&self) -> u64 {
+    /// Returns how many more delayed messages can be stored.
+    pub fn remaining_capacity(&self) -> u64 {
         self.messages_max.load(Ordering::Relaxed).saturating_sub(self.count())
     }
 
-    /// Stores a message until it is due. `then` is called when it is on disk, and synced if it has a copy. Returns `false` if too many messages wait.
+    /// Stores a message until it is due. `then` is called when the message is on disk, and synced if the Raft log has a
+    /// copy. Returns `false` if the store is full.
     pub fn write(
         self: &Arc<Self>,
         message: &MessageRef<'_>,
@@ -114,20 +115,20 @@ impl Delayed {
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
         let delayed = Arc::clone(self);
-        // A merge may replace the history that has the copy, and this node then sends the message again from its store.
+        // Sync first: a merge of Raft histories may discard the copy, and this node must then send it again from its store.
         let needs_sync = self.has_copies && message.qos > QoS::AtMostOnce;
         let (on_synced, on_written) = if needs_sync { (Some(then), None) } else { (None, Some(then)) };
         let done = Box::new(move || {
-            delayed.note_stored(key);
+            delayed.update_earliest_key(key);
             on_written.into_iter().for_each(|then| then());
         });
-        self.change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(done));
+        self.write_change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(done));
         on_synced.into_iter().for_each(|then| self.disk.sync(then));
         true
     }
 
-    /// Reads messages that wait, in the order in which they are due.
-    pub fn waiting(&self, skip: usize, limit: usize) -> Result<Vec<(Key, Message)>, StoreError> {
+    /// Lists stored delayed messages in the order in which they are due.
+    pub fn list_waiting(&self, skip: usize, limit: usize) -> Result<Vec<(Key, Message)>, StoreError> {
         let from = *self.first.lock();
         let mut found = Vec::new();
         for record in self.store.scan_from(&self.space, &from.to_be_bytes())?.skip(skip).take(limit) {
@@ -141,15 +142,15 @@ impl Delayed {
 
     /// Deletes a message. Returns `false` if there is none with that key.
     pub fn delete(&self, key: Key) -> Result<bool, StoreError> {
-        let is_there = self.has(key)?;
+        let is_there = self.contains_key(key)?;
         if is_there {
-            self.change(Change::Remove { key: key.to_be_bytes().into() }, None);
-            self.count_removed(1);
+            self.write_change(Change::Remove { key: key.to_be_bytes().into() }, None);
+            self.decrease_count(1);
         }
         Ok(is_there)
     }
 
-    fn has(&self, key: Key) -> Result<bool, StoreError> {
+    fn contains_key(&self, key: Key) -> Result<bool, StoreError> {
         let bytes = key.to_be_bytes();
         let next = self.store.scan_from(&self.space, &bytes)?.next().transpose()?;
         Ok(next.is_some_and(|(found, _)| *found == bytes))
@@ -171,14 +172,14 @@ impl Delayed {
     /// Deletes all messages. The caller has made a backup.
     pub fn wipe(&self) -> Result<(), StoreError> {
         for record in self.store.scan(&self.space)? {
-            self.change(Change::Remove { key: record?.0 }, None);
-            self.count_removed(1);
+            self.write_change(Change::Remove { key: record?.0 }, None);
+            self.decrease_count(1);
         }
         Ok(())
     }
 
-    /// Notes a record that is on disk and can be read.
-    fn note_stored(&self, key: Key) {
+    /// Wakes the scheduler if the newly stored message is due before all others. The record must be readable on disk.
+    fn update_earliest_key(&self, key: Key) {
         let mut first = self.first.lock();
         if key < *first {
             *first = key;
@@ -186,35 +187,35 @@ impl Delayed {
         }
     }
 
-    fn count_removed(&self, count: u64) {
-        // A wipe may remove messages that are being published, so that both count them.
+    fn decrease_count(&self, count: u64) {
+        // Saturate at 0: a wipe may remove messages that are being published, and then both subtract them.
         let fewer = |before: u64| Some(before.saturating_sub(count));
         let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
     }
 
-    fn change(&self, change: Change, then: Option<Callback>) {
+    fn write_change(&self, change: Change, then: Option<Callback>) {
         self.disk.write(Write { space: self.space.clone(), change, done: then });
     }
 
     /// Waits until the first message may be due.
-    async fn wait(&self) {
+    async fn wait_until_due(&self) {
         loop {
-            let due = due(*self.first.lock());
+            let due = due_time(*self.first.lock());
             let left = Duration::from_millis(due.0.saturating_sub(Clock::epoch().0));
             if left.is_zero() {
                 return;
             }
-            // The clock does not matter while no message waits.
+            // Sleep without a limit while no message is stored, because clock changes do not matter then.
             let sleep = if due.0 == u64::MAX { Duration::MAX } else { left.min(SLEEP_MAX) };
             let _ = tokio::time::timeout(sleep, self.is_sooner.notified()).await;
         }
     }
 
     /// Reads the messages that are due, in their order.
-    fn take_due(&self, now: Epoch) -> Result<Batch, StoreError> {
-        // Records that are stored from now on lower it again.
+    fn take_due(&self, now: Epoch) -> Result<DueBatch, StoreError> {
+        // Reset the lower bound of the keys. Records that are stored during the scan lower it again.
         let from = std::mem::replace(&mut *self.first.lock(), Key::MAX);
-        let mut batch = Batch::default();
+        let mut batch = DueBatch::default();
         let next = self.read_due(from, now, &mut batch);
         let first = *next.as_ref().unwrap_or(&from);
         let mut present = self.first.lock();
@@ -222,14 +223,15 @@ impl Delayed {
         next.map(|_| batch)
     }
 
-    /// Reads into `batch` the records that are due, starting at `from`. Returns the first key that is left.
-    fn read_due(&self, from: Key, now: Epoch, batch: &mut Batch) -> Result<Key, StoreError> {
+    /// Reads the records that are due into `batch`, starting at `from`. Returns the key of the first record that was not
+    /// read.
+    fn read_due(&self, from: Key, now: Epoch, batch: &mut DueBatch) -> Result<Key, StoreError> {
         let mut bytes = 0;
         for record in self.store.scan_from(&self.space, &from.to_be_bytes())? {
             let (key, value) = record?;
             let key =
                 Key::from_be_bytes((*key).try_into().expect("every key of this space was made by `write`"));
-            if due(key) > now || batch.keys.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
+            if due_time(key) > now || batch.keys.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
                 return Ok(key);
             }
             bytes += value.len();
@@ -247,7 +249,7 @@ impl Delayed {
         Ok(Key::MAX)
     }
 
-    /// Removes the records of a batch. Returns when that is on disk: a scan would read them again before.
+    /// Removes the records of a batch, and waits until the removal is on disk. An earlier scan would read them again.
     async fn remove(&self, keys: &[Key]) {
         let (done, removed) = oneshot::channel();
         let mut then: Option<Callback> = Some(Box::new(move || {
@@ -255,10 +257,10 @@ impl Delayed {
         }));
         for (n, key) in keys.iter().enumerate() {
             let is_last = n + 1 == keys.len();
-            self.change(Change::Remove { key: key.to_be_bytes().into() }, then.take_if(|_| is_last));
+            self.write_change(Change::Remove { key: key.to_be_bytes().into() }, then.take_if(|_| is_last));
         }
         let _ = removed.await;
-        self.count_removed(keys.len() as u64);
+        self.decrease_count(keys.len() as u64);
     }
 }
 
@@ -281,7 +283,7 @@ mod tests {
         }
     }
 
-    fn topics(batch: &Batch) -> Vec<String> {
+    fn topics(batch: &DueBatch) -> Vec<String> {
         batch.messages.iter().map(|m| m.view().topic.to_owned()).collect()
     }
 
@@ -290,7 +292,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
-        let delayed = Arc::new(Delayed::open(&store, thread.disk(), Some(4)).expect("opens"));
+        let delayed = Arc::new(DelayedStore::open(&store, thread.disk(), Some(4)).expect("opens"));
         let mut stamps = 0;
         let mut write = async |topic: &str, due: u64| {
             stamps += 1;
@@ -308,19 +310,19 @@ mod tests {
         assert!(!write("e", 1).await, "the limit is reached");
         let batch = delayed.take_due(Epoch(300)).expect("reads");
         assert_eq!(topics(&batch), ["a", "b", "c"]);
-        assert_eq!(due(*delayed.first.lock()), Epoch(400));
+        assert_eq!(due_time(*delayed.first.lock()), Epoch(400));
         delayed.remove(&batch.keys).await;
         // A message that is stored late, but due before all others, is read as well.
         assert!(write("late", 50).await);
         assert_eq!(topics(&delayed.take_due(Epoch(300)).expect("reads")), ["late"]);
         assert_eq!(delayed.count(), 2);
 
-        let waiting = delayed.waiting(0, 5).expect("reads");
+        let waiting = delayed.list_waiting(0, 5).expect("reads");
         assert_eq!(waiting.iter().map(|(_, m)| m.view().topic).collect::<Vec<_>>(), ["d"]);
         assert!(!delayed.delete(7).expect("reads"));
 
         // A message that was read but not removed is still there after a restart.
-        let again = Delayed::open(&store, thread.disk(), None).expect("opens");
+        let again = DelayedStore::open(&store, thread.disk(), None).expect("opens");
         assert_eq!(again.count(), 2);
         assert_eq!(topics(&again.take_due(Epoch(400)).expect("reads")), ["late", "d"]);
         again.wipe().expect("reads");
@@ -333,8 +335,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
-        let delayed =
-            Delayed { has_copies: true, ..Delayed::open(&store, thread.disk(), None).expect("opens") };
+        let delayed = DelayedStore {
+            has_copies: true,
+            ..DelayedStore::open(&store, thread.disk(), None).expect("opens")
+        };
         let (delayed, (done, stored)) = (Arc::new(delayed), std::sync::mpsc::channel());
         for n in 1..=3 {
             let (disk, done) = (thread.disk(), done.clone());
@@ -350,7 +354,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
-        let delayed = Arc::new(Delayed::open(&store, thread.disk(), None).expect("opens"));
+        let delayed = Arc::new(DelayedStore::open(&store, thread.disk(), None).expect("opens"));
         for n in 0..600 {
             assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }, Box::new(|| ())));
         }

@@ -30,7 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Larger differences between two clocks are reported.
+/// Maximum difference between the clocks of two nodes that is not reported as a fault.
 const CLOCK_DIFFERENCE_MAX_MS: u64 = 2_000;
 
 /// Certificates that expire within this time are reported.
@@ -41,14 +41,14 @@ const CERTIFICATE_LEFT_MIN_MS: u64 = 7 * 86_400_000;
 pub enum PortMode {
     /// The port is 4370 plus the number at the end of the node's name.
     Ekka,
-    /// The port mapper (epmd) on the node's host knows it. The value is the port of the port mapper.
+    /// The port is looked up in the port mapper (epmd) on the node's host. The value is the port of epmd.
     Epmd(u16),
 }
 
 /// The properties of this node that the examination compares.
 #[derive(Debug, Clone)]
 pub struct LocalNode {
-    /// `Name@Host`.
+    /// The node name, in the form `Name@Host`.
     pub name: String,
     pub mode: PortMode,
     /// Returns the port of a node in ekka mode.
@@ -81,21 +81,21 @@ pub struct PeerInfo {
 pub enum ProbeError {
     /// The connection opened, but nothing was received.
     Silent,
-    /// Another program answered. The text describes it.
+    /// Another program answered. The string describes that program.
     NotANode(String),
     OnlyPeerUsesTls,
     OnlyWeUseTls,
-    /// A certificate was rejected. The text says by which side and error.
+    /// A certificate was rejected. The string says which side rejected it, and why.
     Certificate(String),
     /// No version in common. The range has the other node's versions, or is 0 to 0 if they are unknown.
     Version(RangeInclusive<u16>),
     /// The cookies differ.
     Cookie,
-    /// The node has this other name.
+    /// The node that answered has a different name, which the string contains.
     Name(String),
 }
 
-/// Connections to the cluster ports of other nodes. The server implements them.
+/// Makes diagnostic connections to the cluster ports of other nodes. The server implements this trait.
 pub trait Probe: Send + Sync + 'static {
     /// Performs the handshake with a node of this name, and closes the connection.
     fn handshake(
@@ -113,7 +113,11 @@ pub trait Probe: Send + Sync + 'static {
 }
 
 /// Examines the connection to each target, and the name of this node. Takes up to 10 s.
-pub async fn examine<P: Probe>(own: LocalNode, probe: Arc<P>, targets: Vec<String>) -> Vec<Finding> {
+pub async fn diagnose_connections<P: Probe>(
+    own: LocalNode,
+    probe: Arc<P>,
+    targets: Vec<String>,
+) -> Vec<Finding> {
     let own = Arc::new(own);
     let mut running = JoinSet::new();
     for (at, target) in targets.iter().cloned().enumerate() {
@@ -122,7 +126,7 @@ pub async fn examine<P: Probe>(own: LocalNode, probe: Arc<P>, targets: Vec<Strin
             let mut report = Report::new(&target);
             if timeout(EXAMINATION_TIMEOUT, examine_node(&own, &*probe, &target, &mut report)).await.is_err()
             {
-                report.wrong(
+                report.add_failed(
                     "time",
                     "the examination was not through in time",
                     "try again; the network is very slow",
@@ -148,17 +152,17 @@ async fn examine_own_name(own: &LocalNode) -> Vec<Finding> {
     let mut report = Report::new(&own.name);
     let host = host_of(&own.name);
     match resolve(host, own.ipv6).await {
-        Err(error) => report.wrong(
+        Err(error) => report.add_failed(
             "own name",
             format!("{host} cannot be resolved on this machine: {error}"),
             "other nodes reach this one by the host in node.name: enter it in DNS or /etc/hosts, or use an IP address",
         ),
         Ok(addresses) if addresses.iter().any(|a| UdpSocket::bind((*a, 0)).is_ok()) => {
-            report.ok("own name", format!("{host} is this machine ({})", list(&addresses)));
+            report.add_passed("own name", format!("{host} is this machine ({})", format_addresses(&addresses)));
         }
-        Ok(addresses) => report.wrong(
+        Ok(addresses) => report.add_failed(
             "own name",
-            format!("{host} is {}, which is no address of this machine", list(&addresses)),
+            format!("{host} is {}, which is no address of this machine", format_addresses(&addresses)),
             "unless a NAT leads here, correct node.name, DNS or /etc/hosts",
         ),
     }
@@ -170,11 +174,11 @@ async fn examine_own_name(own: &LocalNode) -> Vec<Finding> {
 
 async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report: &mut Report) {
     let rest = |report: &mut Report, also: &[&str]| {
-        report.skipped(also);
-        report.skipped(&STEPS);
+        report.add_skipped(also);
+        report.add_skipped(&STEPS);
     };
-    if config::node_name(target).is_err() {
-        report.wrong(
+    if config::validate_node_name(target).is_err() {
+        report.add_failed(
             "name",
             "that is no node name",
             "a node name is Name@Host; Name has letters, digits, _ and - only; Host is an IP address or a full host name",
@@ -182,13 +186,13 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
         return rest(report, &["name resolution", "port"]);
     }
     if target == own.name {
-        return report.ok("name", "that is this node");
+        return report.add_passed("name", "that is this node");
     }
     let host = host_of(target);
     let addresses = match resolve(host, own.ipv6).await {
         Ok(addresses) => addresses,
         Err(error) => {
-            report.wrong(
+            report.add_failed(
                 "name resolution",
                 format!("{host} cannot be resolved: {error}"),
                 "check the spelling; enter the host in DNS or /etc/hosts of this machine",
@@ -196,8 +200,8 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
             return rest(report, &["port"]);
         }
     };
-    report.ok("name resolution", format!("{host} is {}", list(&addresses)));
-    let Some(address) = open_port(own, target, &addresses, report).await else {
+    report.add_passed("name resolution", format!("{host} is {}", format_addresses(&addresses)));
+    let Some(address) = find_open_port(own, target, &addresses, report).await else {
         return rest(report, &[]);
     };
     let answer = timeout(HANDSHAKE_TIMEOUT, probe.handshake(address, target)).await;
@@ -205,13 +209,13 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
         return;
     }
     match timeout(CONNECT_BACK_TIMEOUT, probe.connect_back(address, target)).await {
-        Ok(Ok(())) => report.ok("way back", format!("{target} reaches this node")),
-        Ok(Err(error)) => report.wrong(
+        Ok(Ok(())) => report.add_passed("way back", format!("{target} reaches this node")),
+        Ok(Err(error)) => report.add_failed(
             "way back",
             format!("{target} does not reach this node: {error}"),
             "over there, this node's name must resolve to this machine, and a firewall must let its port through",
         ),
-        Err(_) => report.wrong(
+        Err(_) => report.add_failed(
             "way back",
             format!("{target} got no answer from this node"),
             "a firewall drops packets from there to this node's port, or this node's name resolves to another machine there",
@@ -220,7 +224,7 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
 }
 
 /// Finds the node's port. Returns the first address that accepts a connection.
-async fn open_port(
+async fn find_open_port(
     own: &LocalNode,
     target: &str,
     addresses: &[IpAddr],
@@ -243,19 +247,19 @@ async fn open_port(
             },
         };
         let address = SocketAddr::new(*ip, port);
-        match connect(address).await {
+        match check_tcp_connect(address).await {
             Ok(()) => {
-                report.ok("port", format!("{address} accepts connections"));
+                report.add_passed("port", format!("{address} accepts connections"));
                 return Some(address);
             }
             Err(error) => {
                 refused |= error.kind() == io::ErrorKind::ConnectionRefused;
-                last = format!("{address}: {}", describe(&error));
+                last = format!("{address}: {}", describe_connect_error(&error));
             }
         }
     }
     let other_port = port_in_other_mode(own, target, addresses).await;
-    report.wrong("port", last, &port_advice(own.mode, other_port, refused));
+    report.add_failed("port", last, &port_advice(own.mode, other_port, refused));
     None
 }
 
@@ -288,7 +292,7 @@ async fn port_in_other_mode(own: &LocalNode, target: &str, addresses: &[IpAddr])
         PortMode::Ekka => epmd::lookup(ip, config::EPMD_PORT, short_name(target)).await.ok().flatten(),
         PortMode::Epmd(_) => {
             let port = (own.ekka_port)(target);
-            connect(SocketAddr::new(ip, port)).await.ok().map(|()| port)
+            check_tcp_connect(SocketAddr::new(ip, port)).await.ok().map(|()| port)
         }
     }
 }
@@ -321,14 +325,14 @@ fn report_handshake(
         format!("it is {target}"),
     ];
     for (step, found) in STEPS.iter().zip(passed).take(failed_at) {
-        report.ok(step, found);
+        report.add_passed(step, found);
     }
     let peer = match answer {
         Ok(peer) => peer,
         Err(error) => {
-            let (found, advice) = explain(own, target, error);
-            report.wrong(STEPS[failed_at], found, &advice);
-            report.skipped(&STEPS[failed_at + 1..]);
+            let (found, advice) = explain_probe_error(own, target, error);
+            report.add_failed(STEPS[failed_at], found, &advice);
+            report.add_skipped(&STEPS[failed_at + 1..]);
             return false;
         }
     };
@@ -338,9 +342,9 @@ fn report_handshake(
     let difference = peer.clock_ms.abs_diff(peer.own_clock_ms);
     let found = format!("the clocks are {}.{:03} s apart", difference / 1000, difference % 1000);
     if difference <= CLOCK_DIFFERENCE_MAX_MS {
-        report.ok("clock", found);
+        report.add_passed("clock", found);
     } else {
-        report.wrong(
+        report.add_failed(
             "clock",
             found,
             "let both machines keep their time by NTP; the later write wins, by these clocks",
@@ -349,8 +353,8 @@ fn report_handshake(
     true
 }
 
-/// The finding and the advice for a failed handshake.
-fn explain(own: &LocalNode, target: &str, error: &ProbeError) -> (String, String) {
+/// Returns the finding and the advice for a failed handshake.
+fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (String, String) {
     let ours = format!("{} to {}", own.protocol.start(), own.protocol.end());
     match error {
         ProbeError::Silent => (
@@ -398,13 +402,19 @@ fn report_certificate(report: &mut Report, check: &str, until_ms: u64) {
     let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
     let day = platform::format::local_time(until_ms);
     match until_ms.checked_sub(now_ms) {
-        None => {
-            report.wrong(check, format!("it ended {day}"), "renew it; a new file is read without a restart")
-        }
+        None => report.add_failed(
+            check,
+            format!("it ended {day}"),
+            "renew it; a new file is read without a restart",
+        ),
         Some(left) if left < CERTIFICATE_LEFT_MIN_MS => {
-            report.wrong(check, format!("it ends {day}"), "renew it; a new file is read without a restart");
+            report.add_failed(
+                check,
+                format!("it ends {day}"),
+                "renew it; a new file is read without a restart",
+            );
         }
-        Some(_) => report.ok(check, format!("valid until {day}")),
+        Some(_) => report.add_passed(check, format!("valid until {day}")),
     }
 }
 
@@ -412,7 +422,7 @@ fn host_of(name: &str) -> &str {
     name.split_once('@').map_or(name, |(_, host)| host)
 }
 
-fn list(addresses: &[IpAddr]) -> String {
+fn format_addresses(addresses: &[IpAddr]) -> String {
     addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -433,7 +443,7 @@ async fn resolve(host: &str, ipv6: bool) -> Result<Vec<IpAddr>, String> {
     Ok(addresses)
 }
 
-async fn connect(address: SocketAddr) -> io::Result<()> {
+async fn check_tcp_connect(address: SocketAddr) -> io::Result<()> {
     match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(connected) => connected.map(drop),
         Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut)),
@@ -445,7 +455,7 @@ fn short_name(name: &str) -> &str {
     name.split('@').next().unwrap_or_default()
 }
 
-fn describe(error: &io::Error) -> String {
+fn describe_connect_error(error: &io::Error) -> String {
     match error.kind() {
         // A closed port and a firewall that rejects give the same error.
         io::ErrorKind::ConnectionRefused => {

@@ -1,11 +1,12 @@
-//! Alarms and log lines about dropped and refused messages: one alarm for each reason, with the count and the clients that have most.
-//! So the number of alarms and lines depends neither on the number of clients nor on that of messages (ADR 0026).
+//! Alarms and log lines about dropped and refused messages: one alarm for each reason, with the count and the most affected
+//! clients. So the number of alarms and log lines depends neither on the number of clients nor on the number of messages
+//! (ADR 0026).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker::{DropReason, Drops, Tally};
+use broker::{DropReason, DropTally, Drops};
 use parking_lot::Mutex;
 use platform::Clock;
 use serde_json::json;
@@ -14,79 +15,79 @@ use crate::control::message::ControlHandle;
 use crate::shard::message::{ShardCommand, ShardHandle};
 
 const COLLECT_EVERY: Duration = Duration::from_millis(500);
-/// Shortest time between two log lines of one reason.
+/// Minimum time between two log lines for the same drop reason.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-/// An alarm ends when its reason has not occurred for so long.
+/// An alarm is deactivated when no message was dropped for its reason during this time.
 const QUIET: Duration = Duration::from_secs(15);
-/// Clients that a sentence names.
+/// Maximum number of clients that an alarm message or log line names.
 const NAMED_MAX: usize = 3;
 
-/// The dropped and refused messages of the node.
+/// Statistics of the messages that this node has dropped or refused.
 #[derive(Default)]
 pub struct NodeDrops {
-    /// Messages that no shard has counted, until they are collected.
+    /// Drops that were reported from outside the shards and are not collected yet.
     pending: Mutex<Drops>,
     records: Mutex<BTreeMap<DropReason, DropRecord>>,
 }
 
-/// The messages of one reason since the start of the node.
+/// Statistics of the messages dropped for one reason since the start of the node.
 #[derive(Clone, Default)]
 pub struct DropRecord {
     pub total: u64,
-    /// Milliseconds since 1970.
+    /// Time of the last drop in milliseconds since 1970.
     pub last_at: Option<u64>,
-    /// The messages of the active or last alarm.
-    pub last_episode: Tally,
+    /// Counts of the drops that belong to the active alarm, or else to the last alarm.
+    pub last_episode: DropTally,
 }
 
 impl NodeDrops {
-    /// Reports messages outside a shard.
+    /// Reports messages that were dropped outside a shard.
     pub fn add(&self, client: &str, reason: DropReason, count: u64) {
         self.pending.lock().add(client, reason, count);
     }
 
-    /// The numbers since the start of the node.
+    /// Returns the number of dropped messages for each reason since the start of the node.
     pub fn totals(&self) -> BTreeMap<DropReason, u64> {
         self.records.lock().iter().map(|(reason, record)| (*reason, record.total)).collect()
     }
 
-    pub fn record(&self, reason: DropReason) -> DropRecord {
+    pub fn stats_for(&self, reason: DropReason) -> DropRecord {
         self.records.lock().get(&reason).cloned().unwrap_or_default()
     }
 }
 
-/// The time in which one reason occurs again and again.
-struct Episode {
-    all: Tally,
-    /// The messages since the last log line.
-    unlogged: Tally,
+/// A period during which messages are repeatedly dropped for one reason.
+struct DropEpisode {
+    all: DropTally,
+    /// Counts of the drops since the last log line.
+    unlogged: DropTally,
     last_at: Instant,
     log_at: Instant,
 }
 
-/// Keeps the alarms current for as long as it is polled.
-pub async fn watch(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: ControlHandle) {
-    let mut episodes = Episodes::default();
+/// Collects drops and updates their alarms until the future is dropped.
+pub async fn run_drop_alarms(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: ControlHandle) {
+    let mut episodes = DropEpisodes::default();
     loop {
         tokio::time::sleep(COLLECT_EVERY).await;
         let now = episodes.collect(&node, &shards, &control).await;
-        episodes.expire(now).into_iter().for_each(|reason| control.deactivate(reason.alarm()));
+        episodes.expire(now).into_iter().for_each(|reason| control.deactivate_alarm(reason.alarm()));
     }
 }
 
-/// Writes what a stop has dropped into the log file and the history of alarms.
-pub async fn report_last(node: &NodeDrops, shards: &[ShardHandle], control: &ControlHandle) {
+/// Writes the messages dropped during shutdown to the log file and the alarm history.
+pub async fn report_shutdown_drops(node: &NodeDrops, shards: &[ShardHandle], control: &ControlHandle) {
     shards.iter().for_each(|shard| shard.tell(ShardCommand::Abandon));
-    let mut episodes = Episodes::default();
+    let mut episodes = DropEpisodes::default();
     episodes.collect(node, shards, control).await;
-    episodes.0.keys().for_each(|reason| control.deactivate(reason.alarm()));
+    episodes.0.keys().for_each(|reason| control.deactivate_alarm(reason.alarm()));
 }
 
 #[derive(Default)]
-struct Episodes(BTreeMap<DropReason, Episode>);
+struct DropEpisodes(BTreeMap<DropReason, DropEpisode>);
 
-impl Episodes {
-    /// Takes the drops since the last call, and updates their alarms. Returns the time.
+impl DropEpisodes {
+    /// Collects the drops since the last call, and updates their alarms. Returns the current time.
     async fn collect(
         &mut self,
         node: &NodeDrops,
@@ -100,21 +101,26 @@ impl Episodes {
         let now = Instant::now();
         for (reason, tally) in drops.iter() {
             let all = self.add(reason, tally, now);
-            let (total, last_at) = (node.record(reason).total + tally.total(), Some(Clock::epoch().0));
+            let (total, last_at) = (node.stats_for(reason).total + tally.total(), Some(Clock::epoch().0));
             node.records.lock().insert(reason, DropRecord { total, last_at, last_episode: all.clone() });
-            let (list, name) = if reason.names_nodes() { ("nodes", "node") } else { ("clients", "clientid") };
+            let (list, name) =
+                if reason.is_counted_by_node() { ("nodes", "node") } else { ("clients", "clientid") };
             let worst: Vec<_> =
-                all.worst().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
-            let details = json!({ "reason": reason.word(), "count": all.total(), list: worst });
-            control.update_alarm(reason.alarm(), details, sentence(reason, all));
+                all.top_clients().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
+            let details = json!({ "reason": reason.short_name(), "count": all.total(), list: worst });
+            control.update_alarm(reason.alarm(), details, describe_drops(reason, all));
         }
         now
     }
 
-    /// Returns the messages of the whole episode.
-    fn add(&mut self, reason: DropReason, tally: &Tally, now: Instant) -> &Tally {
-        let begin =
-            || Episode { all: Tally::default(), unlogged: Tally::default(), last_at: now, log_at: now };
+    /// Adds drops to the current episode of their reason. Returns the counts of the whole episode.
+    fn add(&mut self, reason: DropReason, tally: &DropTally, now: Instant) -> &DropTally {
+        let begin = || DropEpisode {
+            all: DropTally::default(),
+            unlogged: DropTally::default(),
+            last_at: now,
+            log_at: now,
+        };
         let episode = self.0.entry(reason).or_insert_with(begin);
         episode.all.merge(tally);
         episode.unlogged.merge(tally);
@@ -134,8 +140,8 @@ impl Episodes {
     }
 }
 
-/// The node stops, and the log file gets the rest.
-impl Drop for Episodes {
+/// When the node stops, write the drops that are not logged yet to the log file.
+impl Drop for DropEpisodes {
     fn drop(&mut self) {
         for (reason, episode) in &mut self.0 {
             episode.log(*reason);
@@ -143,20 +149,20 @@ impl Drop for Episodes {
     }
 }
 
-impl Episode {
-    /// Returns false if there is nothing to log.
+impl DropEpisode {
+    /// Logs the drops since the last log line. Returns false if there are none.
     fn log(&mut self, reason: DropReason) -> bool {
         let unlogged = std::mem::take(&mut self.unlogged);
         if unlogged.total() > 0 {
-            tracing::warn!(reason = reason.word(), "{}", sentence(reason, &unlogged));
+            tracing::warn!(reason = reason.short_name(), "{}", describe_drops(reason, &unlogged));
         }
         unlogged.total() > 0
     }
 }
 
-/// Clients choose their ids, so these are quoted and have their control characters escaped.
-fn sentence(reason: DropReason, tally: &Tally) -> String {
-    let (total, worst) = (tally.total(), tally.worst());
+/// Describes drops for an alarm or log line. Client ids are untrusted, so they are quoted and control characters escaped.
+fn describe_drops(reason: DropReason, tally: &DropTally) -> String {
+    let (total, worst) = (tally.total(), tally.top_clients());
     let text = format!("{total} {} {}", if total == 1 { "message" } else { "messages" }, reason.text());
     if worst.is_empty() {
         return text;
@@ -164,7 +170,7 @@ fn sentence(reason: DropReason, tally: &Tally) -> String {
     let named = &worst[..worst.len().min(NAMED_MAX)];
     let clients: Vec<String> = named.iter().map(|(id, count)| format!("{id:?} ({count})")).collect();
     let others = if named.iter().map(|(_, count)| count).sum::<u64>() < total { " and others" } else { "" };
-    let label = if reason.names_nodes() { "Nodes" } else { "Clients" };
+    let label = if reason.is_counted_by_node() { "Nodes" } else { "Clients" };
     format!("{text}. {label}: {}{others}", clients.join(", "))
 }
 
@@ -172,7 +178,7 @@ fn sentence(reason: DropReason, tally: &Tally) -> String {
 mod tests {
     use super::*;
 
-    fn tally(clients: &[(&str, u64)]) -> Tally {
+    fn tally(clients: &[(&str, u64)]) -> DropTally {
         let mut drops = Drops::default();
         clients.iter().for_each(|(id, count)| drops.add(id, DropReason::Quota, *count));
         drops.iter().next().unwrap().1.clone()
@@ -181,15 +187,15 @@ mod tests {
     #[test]
     fn a_sentence_names_the_worst_clients_as_text() {
         let all = tally(&[("a", 1), ("b\n\u{202e}\"", 9), ("c", 3), ("d", 2)]);
-        let text = sentence(DropReason::Quota, &all);
+        let text = describe_drops(DropReason::Quota, &all);
         assert!(text.starts_with("15 messages refused"), "{text}");
         assert!(text.ends_with(r#"Clients: "b\n\u{202e}\"" (9), "c" (3), "d" (2) and others"#), "{text}");
     }
 
     #[test]
     fn an_episode_is_logged_at_intervals_and_ends_after_a_quiet_time() {
-        let (mut episodes, start) = (Episodes::default(), Instant::now());
-        let unlogged = |episodes: &Episodes| episodes.0[&DropReason::Quota].unlogged.total();
+        let (mut episodes, start) = (DropEpisodes::default(), Instant::now());
+        let unlogged = |episodes: &DropEpisodes| episodes.0[&DropReason::Quota].unlogged.total();
         for (second, waiting) in [(0, 0), (1, 2), (9, 4), (10, 0), (11, 2)] {
             let now = start + Duration::from_secs(second);
             episodes.add(DropReason::Quota, &tally(&[("a", 2)]), now);

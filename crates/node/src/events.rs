@@ -20,20 +20,20 @@ pub enum NodeEvent<'a> {
     Wiped,
     /// The records of rules, resources or settings have changed.
     RulesChanged,
-    /// A peer has failed. It had these client ids.
+    /// A peer has failed. `clients` are the client ids that it owned.
     PeerFailed { name: &'a str, clients: &'a [Arc<str>] },
     /// A peer queries this node. `ControlCommand::Respond` answers it.
     PeerQuery { request: IncomingRequest, body: &'a [u8] },
 }
 
-type Watcher = Box<dyn Fn(NodeEvent<'_>) + Send + Sync>;
+type NodeEventCallback = Box<dyn Fn(NodeEvent<'_>) + Send + Sync>;
 
-/// The functions that get these events.
+/// The callbacks that are registered for node events.
 #[derive(Clone, Default)]
-pub struct Watchers(Arc<RwLock<Vec<Watcher>>>);
+pub struct NodeEventWatchers(Arc<RwLock<Vec<NodeEventCallback>>>);
 
-impl Watchers {
-    pub(crate) fn add(&self, watcher: Watcher) {
+impl NodeEventWatchers {
+    pub(crate) fn add(&self, watcher: NodeEventCallback) {
         self.0.write().push(watcher);
     }
 

@@ -6,8 +6,8 @@ use crate::control::message::{ControlHandle, RecordCommand};
 
 const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
-/// Sweeps for as long as it is polled. The first sweep waits too, so that the clocks of the other nodes are known.
-pub async fn sweep(control: ControlHandle) {
+/// Removes expired records periodically. It waits before the first sweep too, so that the other nodes' clocks are known.
+pub async fn sweep_expired_records(control: ControlHandle) {
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
         while control.ask(RecordCommand::ExpireRetained).await.unwrap_or(false) {}

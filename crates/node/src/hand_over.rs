@@ -1,71 +1,76 @@
-//! A node that stops gives its clients, its sessions and its held wills to the nodes that stay (ADR 0045). Replicated sessions need no
-//! move: see [`crate::replica::hand_over`].
+//! A stopping node hands off its clients, its sessions and the pending wills of evicted clients to the remaining nodes (ADR
+//! 0045). Replicated sessions need no handoff: see [`crate::replica::hand_over`].
 
 use std::time::Duration;
 
-use broker::{Moves, Occupancy};
+use broker::{Occupancy, SessionMoveCounts};
 use platform::log::NOTICE;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::availability::{Availability, Phase, Stance};
-use crate::control::message::{ControlCommand, PeerStance};
+use crate::availability::{Availability, HandoffStatus, LifecyclePhase};
+use crate::control::message::{ControlCommand, PeerHandoffStatus};
 use crate::handle::Node;
 use crate::shard::message::{ClientCommand, ShardCommand};
 
-/// Clients that leave in a second, unless they would then need more than a third of the time.
+/// Clients evicted per second. The rate is raised if eviction would otherwise take more than a third of the time limit.
 const CLIENTS_A_SECOND: f64 = 2_000.0;
-/// Sessions of one push. The recipients are chosen anew for the next one.
+/// Number of sessions that are offered to peers in one round. The recipients are chosen again for each round.
 const SESSIONS_A_PUSH: usize = 16_000;
-/// The node gives up when nothing has left it for this time and in this number of rounds.
+/// The handoff is abandoned after this time, and at least `ROUNDS_MIN` rounds, without progress.
 const PATIENCE: Duration = Duration::from_secs(5);
 const ROUNDS_MIN: u32 = 3;
-/// Time for the handoffs that are under way at the end.
+/// Time allowed at the end for the handoffs that are still in progress.
 const FINISH_LIMIT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(10);
-const STANCES_EVERY: Duration = Duration::from_millis(250);
+const STATUS_POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// Lets the health checks fail. Returns whether they have passed until now.
+/// Marks the node as stopping, so that health checks fail. Returns whether the node was serving until now.
 pub fn begin_stop(node: &Node) -> bool {
     let mut service = node.shared.service.write();
     let was_serving = service.is_serving();
-    service.phase = Phase::Stopping;
+    service.phase = LifecyclePhase::Stopping;
     if service.availability == Availability::Serving {
         service.availability = Availability::Unavailable;
     }
     was_serving
 }
 
-/// Closes the listeners and empties the node, as far as that is possible within `limit`. `show` gets the progress. Returns a sentence
-/// for the operator if sessions are lost although other nodes stay.
+/// Closes the listeners and hands off clients and sessions, as far as possible within `limit`. `show` receives the progress.
+/// Returns a message for the operator if sessions are lost although other nodes keep running.
 pub async fn run(node: &Node, limit: Duration, show: &dyn Fn(Occupancy)) -> Option<String> {
     let began = Instant::now();
     refuse_clients(node).await;
     if node.occupancy().await == Occupancy::default() {
         return None;
     }
-    let mut hand_over = HandOver { node, show, peers: Vec::new(), clients: 0, moves: Moves::default() };
+    let mut hand_over =
+        ShutdownHandoff { node, show, peers: Vec::new(), clients: 0, moves: SessionMoveCounts::default() };
     let finish_limit = FINISH_LIMIT.min(limit / 4);
-    let is_late = timeout_at(began + limit - finish_limit, hand_over.empty_node(limit / 3)).await.is_err();
+    let is_late = timeout_at(began + limit - finish_limit, hand_over.evacuate(limit / 3)).await.is_err();
     let _ = timeout(finish_limit, finish_handoffs(node)).await;
     let (clients, sessions) = (hand_over.clients, hand_over.moves.moved);
     if clients > 0 || sessions > 0 {
         tracing::warn!(target: NOTICE, clients, sessions, time = ?began.elapsed(), "the node has handed over");
     }
-    let cause = if is_late { Some("node.stop_timeout is too short") } else { obstacle(&hand_over.peers) };
-    report_rest(node, cause).await
+    let cause = if is_late {
+        Some("node.stop_timeout is too short")
+    } else {
+        handoff_failure_reason(&hand_over.peers)
+    };
+    report_remaining_sessions(node, cause).await
 }
 
-struct HandOver<'a> {
+struct ShutdownHandoff<'a> {
     node: &'a Node,
     show: &'a dyn Fn(Occupancy),
-    /// The latest answers of the nodes that stay.
-    peers: Vec<PeerStance>,
+    /// The latest handoff status of each peer that is not stopping.
+    peers: Vec<PeerHandoffStatus>,
     clients: usize,
-    moves: Moves,
+    moves: SessionMoveCounts,
 }
 
-impl HandOver<'_> {
-    async fn empty_node(&mut self, time_for_clients: Duration) {
+impl ShutdownHandoff<'_> {
+    async fn evacuate(&mut self, time_for_clients: Duration) {
         let node = self.node;
         self.peers = staying_peers(node).await;
         if self.peers.is_empty() {
@@ -73,31 +78,33 @@ impl HandOver<'_> {
         }
         let all_peers_stop = async {
             while !staying_peers(node).await.is_empty() {
-                sleep(STANCES_EVERY).await;
+                sleep(STATUS_POLL_EVERY).await;
             }
         };
         tokio::select! {
-            () = self.evict_all(time_for_clients) => {}
+            () = self.evict_all_clients(time_for_clients) => {}
             () = all_peers_stop => {}
         }
-        self.move_all().await;
+        self.move_all_sessions().await;
     }
 
-    async fn evict_all(&mut self, time: Duration) {
+    async fn evict_all_clients(&mut self, time: Duration) {
         let began = Instant::now();
-        let rate = CLIENTS_A_SECOND.max(self.occupancy().await.connections as f64 / time.as_secs_f64());
-        while self.occupancy().await.connections > 0 {
+        let rate =
+            CLIENTS_A_SECOND.max(self.report_occupancy().await.connections as f64 / time.as_secs_f64());
+        while self.report_occupancy().await.connections > 0 {
             sleep(PAUSE).await;
             let due = (rate * began.elapsed().as_secs_f64()) as usize;
-            self.evict(due.saturating_sub(self.clients)).await;
+            self.evict_clients(due.saturating_sub(self.clients)).await;
         }
     }
 
-    /// Also waits without a recipient: a peer may become one, and clients fetch their sessions from nodes of any release.
-    async fn move_all(&mut self) {
+    /// Moves all sessions to peers. Also waits if no peer accepts them: that may change, and reconnecting clients fetch
+    /// their own sessions.
+    async fn move_all_sessions(&mut self) {
         let (mut least, mut progress_at, mut rounds) = (u64::MAX, Instant::now(), 0);
         loop {
-            let Occupancy { connections, sessions, wills } = self.occupancy().await;
+            let Occupancy { connections, sessions, wills } = self.report_occupancy().await;
             let left = connections + sessions + wills;
             if left < least {
                 (least, progress_at, rounds) = (left, Instant::now(), 0);
@@ -109,32 +116,32 @@ impl HandOver<'_> {
             if self.peers.is_empty() {
                 return;
             }
-            // These connections were waiting for their sessions when the others left.
-            self.evict(usize::MAX).await;
-            let recipients = self.peers.iter().filter(|peer| peer.stance == Stance::Recipient);
+            // Evict the connections that were still waiting for their sessions during the first eviction.
+            self.evict_clients(usize::MAX).await;
+            let recipients = self.peers.iter().filter(|peer| peer.handoff_status == HandoffStatus::Recipient);
             let recipients: Vec<_> = recipients.map(|peer| peer.destination).collect();
             self.node
                 .shards
                 .iter()
                 .for_each(|shard| shard.tell(ClientCommand::PassOnWills(recipients.clone())));
-            self.node.push(SESSIONS_A_PUSH, &recipients, &mut self.moves).await;
+            self.node.push_sessions(SESSIONS_A_PUSH, &recipients, &mut self.moves).await;
             rounds += 1;
             sleep(PAUSE).await;
         }
     }
 
-    async fn evict(&mut self, count: usize) {
+    async fn evict_clients(&mut self, count: usize) {
         self.clients += self.node.evict_clients(count, self.node.settings().node.stop_will_delay).await;
     }
 
-    async fn occupancy(&self) -> Occupancy {
+    async fn report_occupancy(&self) -> Occupancy {
         let occupancy = self.node.occupancy().await;
         (self.show)(occupancy);
         occupancy
     }
 }
 
-/// Closed ports make a load balancer try another node, where a refusing CONNACK would reach the client.
+/// Closes the listeners. A closed port makes a load balancer try another node; a refusing CONNACK would reach the client.
 async fn refuse_clients(node: &Node) {
     let server_reference = node.shared.service.read().server_reference();
     node.shared.service.write().availability = Availability::Refusing { server_reference };
@@ -142,8 +149,12 @@ async fn refuse_clients(node: &Node) {
     node.ask_all(ShardCommand::UnlistenAll).await;
 }
 
-async fn staying_peers(node: &Node) -> Vec<PeerStance> {
-    node.stances().await.into_iter().filter(|peer| peer.stance != Stance::Stopping).collect()
+async fn staying_peers(node: &Node) -> Vec<PeerHandoffStatus> {
+    node.handoff_statuses()
+        .await
+        .into_iter()
+        .filter(|peer| peer.handoff_status != HandoffStatus::Stopping)
+        .collect()
 }
 
 /// Waits until no session is in transit, and the peers have the last messages about those that have left.
@@ -155,23 +166,23 @@ async fn finish_handoffs(node: &Node) {
     while node.control.ask(ControlCommand::HasQueuedHandoffs).await == Ok(true) {
         sleep(PAUSE).await;
     }
-    node.stances().await;
+    node.handoff_statuses().await;
 }
 
-/// The reason why these nodes have not taken a session; `None` if no node stays.
-fn obstacle(peers: &[PeerStance]) -> Option<&'static str> {
-    let any = |stance| peers.iter().any(|peer| peer.stance == stance);
-    if any(Stance::Recipient) {
+/// Returns the reason why the peers have not accepted the sessions; `None` if no peer keeps running.
+fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
+    let any = |handoff_status| peers.iter().any(|peer| peer.handoff_status == handoff_status);
+    if any(HandoffStatus::Recipient) {
         Some("the other nodes have declined them: check their memory and their session_durability")
-    } else if any(Stance::NotNow) {
+    } else if any(HandoffStatus::NotNow) {
         Some("the other nodes are starting, evacuated, short of memory or silent")
     } else {
-        any(Stance::Outdated).then_some("the other nodes run an earlier release")
+        any(HandoffStatus::Outdated).then_some("the other nodes run an earlier release")
     }
 }
 
-/// Logs the sessions that are still here.
-async fn report_rest(node: &Node, cause: Option<&str>) -> Option<String> {
+/// Logs the sessions that remain on this node. Returns a message for the operator if the handoff has lost sessions.
+async fn report_remaining_sessions(node: &Node, cause: Option<&str>) -> Option<String> {
     let stored: u64 = node.query(|view| view.shard.gauges().sessions_stored).await.iter().sum();
     if stored > 0 && cause.is_some() {
         tracing::warn!(

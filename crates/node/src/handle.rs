@@ -13,24 +13,26 @@ use std::time::Duration;
 use config::Settings;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::alarms::problems::Problems;
-use crate::availability::Phase;
+use crate::alarms::problems::ActiveProblems;
+use crate::availability::LifecyclePhase;
 use crate::control::message::{ControlCommand, ControlHandle};
 use crate::control::{Control, Dialer};
 use crate::drop_alarms::{self, NodeDrops};
 use crate::events::NodeEvent;
 use crate::listeners::Listeners;
 use crate::settings::LiveSettings;
-use crate::shard::Shared;
-use crate::shard::message::{ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home};
+use crate::shard::SharedNodeState;
+use crate::shard::message::{
+    ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index,
+};
 use crate::shard::view::ShardView;
 use crate::status::ClusterStatus;
 
-pub use buffers::Buffers;
+pub use buffers::SinkBuffersHandle;
 pub use gateway::GatewayClient;
-pub use publish::{Busy, Publisher, Receipt};
+pub use publish::{Busy, PublishReceipt, Publisher};
 
-/// A running node, for any thread.
+/// Handle of a running node, usable from any thread.
 pub struct Node {
     /// `Name@Host`.
     pub name: String,
@@ -38,20 +40,20 @@ pub struct Node {
     pub shards: Vec<ShardHandle>,
     pub listeners: Arc<Listeners>,
     /// The stores and gauges that all threads share.
-    pub shared: Arc<Shared>,
+    pub shared: Arc<SharedNodeState>,
     pub drops: Arc<NodeDrops>,
-    pub problems: Problems,
-    /// Connects to other nodes as this node.
+    pub problems: ActiveProblems,
+    /// Dialer that connects to other nodes with this node's identity.
     pub dialer: Dialer,
     settings: watch::Sender<Arc<Settings>>,
-    /// Number of publishers and sessions so far.
+    /// Round-robin counter for distributing publishers and sessions over the shards.
     turns: AtomicUsize,
 }
 
 impl Node {
     pub fn new(
         settings: &Settings,
-        shared: Arc<Shared>,
+        shared: Arc<SharedNodeState>,
         shards: Vec<ShardHandle>,
         listeners: Arc<Listeners>,
         control: &mut Control,
@@ -70,7 +72,7 @@ impl Node {
         }
     }
 
-    /// The settings in force.
+    /// Returns the current settings.
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.borrow().clone()
     }
@@ -83,15 +85,15 @@ impl Node {
         self.settings.send_replace(settings);
     }
 
-    pub fn phase(&self) -> Phase {
+    pub fn phase(&self) -> LifecyclePhase {
         self.shared.service.read().phase
     }
 
-    pub fn set_phase(&self, phase: Phase) {
+    pub fn set_phase(&self, phase: LifecyclePhase) {
         self.shared.service.write().phase = phase;
     }
 
-    pub async fn status(&self) -> ClusterStatus {
+    pub async fn cluster_status(&self) -> ClusterStatus {
         self.control.ask(ControlCommand::Status).await.unwrap_or_default()
     }
 
@@ -99,16 +101,16 @@ impl Node {
         self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
     }
 
-    /// Has `watcher` called for each event of the node from now on. It runs on the control thread, and must not block.
-    pub fn watch(&self, watcher: impl Fn(NodeEvent<'_>) + Send + Sync + 'static) {
+    /// Registers `watcher` to be called for each node event from now on. It runs on the control thread and must not block.
+    pub fn watch_events(&self, watcher: impl Fn(NodeEvent<'_>) + Send + Sync + 'static) {
         self.shared.watchers.add(Box::new(watcher));
     }
 
-    /// Returns a signal for the events that pass a test. Events between two waits count as one.
-    pub fn signal(&self, is_wanted: fn(NodeEvent<'_>) -> bool) -> Arc<Notify> {
+    /// Returns a `Notify` that fires for the events accepted by `is_wanted`. Events between two waits are merged into one.
+    pub fn notify_on_events(&self, is_wanted: fn(NodeEvent<'_>) -> bool) -> Arc<Notify> {
         let signal = Arc::new(Notify::new());
         let notified = signal.clone();
-        self.watch(move |event| {
+        self.watch_events(move |event| {
             if is_wanted(event) {
                 notified.notify_one();
             }
@@ -116,8 +118,8 @@ impl Node {
         signal
     }
 
-    pub fn buffers(&self) -> Buffers {
-        Buffers { shard: self.shards[0].clone() }
+    pub fn buffers(&self) -> SinkBuffersHandle {
+        SinkBuffersHandle { shard: self.shards[0].clone() }
     }
 
     /// Returns a new publisher.
@@ -125,12 +127,12 @@ impl Node {
         Publisher { shard: self.next_shard().clone() }
     }
 
-    /// Returns the publisher for messages about a client: that of its home shard.
+    /// Returns a publisher for messages about a client. It publishes through the client's home shard.
     pub fn publisher_about(&self, client: &str) -> Publisher {
-        Publisher { shard: self.home(client).clone() }
+        Publisher { shard: self.home_shard(client).clone() }
     }
 
-    /// Closes the listeners, tells all clients that the node stops, and waits up to `limit` until they have taken their last bytes.
+    /// Closes the listeners, tells all clients that the node stops, and waits up to `limit` for their output to be flushed.
     pub async fn drain(&self, limit: Duration) {
         self.listeners.begin_stop();
         for shard in &self.shards {
@@ -144,19 +146,19 @@ impl Node {
         if tokio::time::timeout(limit, all_are_flushed).await.is_err() {
             tracing::warn!("some clients did not take their last bytes and are cut off");
         }
-        self.listeners.end_quic().await;
+        self.listeners.close_quic_connections().await;
         self.listeners.remove_socket_files();
-        drop_alarms::report_last(&self.drops, &self.shards, &self.control).await;
+        drop_alarms::report_shutdown_drops(&self.drops, &self.shards, &self.control).await;
     }
 
-    /// Takes the shards in turn, and shard 0 last, because it also drives the replica.
+    /// Returns the next shard in round-robin order. Shard 0 comes last, because it also drives the replica.
     fn next_shard(&self) -> &ShardHandle {
         &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
     }
 
     /// The home shard of a client id.
-    pub fn home(&self, client: &str) -> &ShardHandle {
-        &self.shards[home(client, self.shards.len())]
+    pub fn home_shard(&self, client: &str) -> &ShardHandle {
+        &self.shards[home_shard_index(client, self.shards.len())]
     }
 
     /// Runs a query on all shards at once. Shards that are stopping do not answer.
@@ -165,13 +167,13 @@ impl Node {
         query: impl FnOnce(ShardView<'_>) -> T + Clone + Send + 'static,
     ) -> Vec<T> {
         let asked = self.shards.iter().map(|shard| shard.query(query.clone())).collect();
-        answers(asked).await
+        collect_answers(asked).await
     }
 
     /// Sends a command to all shards at once.
     pub async fn ask_all<T, C: Into<ShardMessage>>(&self, command: impl Fn(Reply<T>) -> C) -> Vec<T> {
         let asked = self.shards.iter().map(|shard| shard.ask(&command)).collect();
-        answers(asked).await
+        collect_answers(asked).await
     }
 
     /// Sends a command to the home shard of a client id. `None` if the shard is stopping.
@@ -180,16 +182,16 @@ impl Node {
         client: &str,
         command: impl FnOnce(Reply<T>) -> ClientCommand,
     ) -> Option<T> {
-        self.home(client).ask(command).await.ok()
+        self.home_shard(client).ask(command).await.ok()
     }
 
-    /// Changes a session where it is: on its home shard, or on shard 0 if it is replicated and has no connection.
+    /// Sends a session command to the client's home shard or, for a disconnected replicated session, to shard 0.
     pub async fn change_session(&self, client: &str, command: impl Fn(Reply<bool>) -> ClientCommand) -> bool {
         self.ask_home(client, &command).await == Some(true) || self.shards[0].ask(command).await == Ok(true)
     }
 }
 
-async fn answers<T>(asked: Vec<oneshot::Receiver<T>>) -> Vec<T> {
+async fn collect_answers<T>(asked: Vec<oneshot::Receiver<T>>) -> Vec<T> {
     let mut all = Vec::new();
     for answer in asked {
         all.extend(answer.await.ok());

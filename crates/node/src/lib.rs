@@ -27,13 +27,13 @@ pub mod settings;
 pub mod shard;
 pub mod status;
 
-pub use availability::{Availability, Phase};
-pub use broker::{Moves, Occupancy};
+pub use availability::{Availability, LifecyclePhase};
+pub use broker::{Occupancy, SessionMoveCounts};
 pub use events::NodeEvent;
-pub use handle::observe::{Observation, Subscriber};
-pub use handle::{Buffers, Busy, GatewayClient, Node, Publisher, Receipt};
+pub use handle::observe::{ObserverHandle, Subscriber};
+pub use handle::{Busy, GatewayClient, Node, PublishReceipt, Publisher, SinkBuffersHandle};
 pub use reconfigure::PreparedSettings;
 pub use shard::message::Admission;
-pub use shard::observers::{BlockageOf, Hold, Observer};
+pub use shard::observers::{AckHold, BackpressureOf, Observer};
 pub use shard::reviews::Review;
 pub use shard::view::ShardView;

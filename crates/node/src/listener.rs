@@ -9,72 +9,72 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use config::{AccessRule, FixedValues, ListenAddress, Protocol, Zone};
+use config::{AccessRule, FixedSettingReasons, ListenAddress, Protocol, Zone};
 use net::socket::Socket;
-use net::stream::{Layers, Stream};
-use net::tls::identity::Identity;
+use net::stream::{Stream, TransportLayers};
+use net::tls::identity::CertNameMapping;
 use net::tls::listener::ServerTls;
 use net::tls::weak::WeakTlsWarnings;
-use net::websocket::WebRules;
+use net::websocket::WebSocketRules;
 use parking_lot::Mutex;
 
 use crate::shard::flapping::FlappingPolicy;
 use crate::shard::rate_limit::RateLimits;
 
-/// Versions of a protocol whose clients share an endpoint.
+/// Maximum number of gateway protocol versions for which a shared endpoint is cached.
 const VERSIONS_MAX: usize = 16;
 
-/// A listener of this node. New settings make a new one, which shares the counters.
+/// A listener of this node. A change of settings creates a new `Listener` that shares the counters of the old one.
 #[derive(Clone)]
 pub struct Listener {
-    /// Number of changes of the settings before this one was made.
+    /// Number of settings changes before this `Listener` was created.
     pub generation: u64,
-    /// Such as `mqtt:tcp:external`.
+    /// Id of the listener, such as `mqtt:tcp:external`.
     pub id: Arc<String>,
     pub protocol: Protocol,
-    /// As in the settings.
+    /// The listen address, as given in the settings.
     pub address: ListenAddress,
-    /// Id and address for its clients.
+    /// The listener's id and address, shared by all its clients.
     pub endpoint: Arc<broker::Endpoint>,
-    /// The same for each version that the clients of a gateway have named.
+    /// A separate endpoint for each protocol version that the clients of a gateway have used.
     pub(crate) versions: Arc<Mutex<Vec<Arc<broker::Endpoint>>>>,
     pub backlog: u32,
     pub acceptors: u64,
-    /// Access rules by address. The first that matches counts.
+    /// Access rules by client address. The first matching rule applies.
     pub access: Vec<AccessRule>,
     pub connections_max: u64,
-    /// Connections that all shards together accept in a second; 0: no limit.
+    /// Maximum number of connections that all shards together accept per second; 0: no limit.
     pub connections_per_second_max: u64,
     pub nodelay: bool,
     pub recv_buffer_bytes: Option<usize>,
     pub send_buffer_bytes: Option<usize>,
-    /// Time for a load balancer to send its PROXY header; `None`: none is expected.
+    /// Timeout for a load balancer to send its PROXY header; `None`: no header is expected.
     pub proxy_timeout: Option<Duration>,
-    /// Time for the TLS handshake.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
-    /// Time for the CONNECT, after the TLS handshake.
+    /// Timeout for receiving the CONNECT, after the TLS handshake.
     pub connect_timeout: Duration,
-    /// Time for which a client may take no output; `None`: no limit.
+    /// Maximum time for which a client may not read its output; `None`: no limit.
     pub send_timeout: Option<Duration>,
     pub zone: Arc<Zone>,
     /// The parts of a client's certificate that name the client.
-    pub identity: Identity,
+    pub identity: CertNameMapping,
     /// Ban for clients that reconnect too often.
     pub flapping: Option<FlappingPolicy>,
     /// Limits on the sending rate of clients.
     pub rate_limits: RateLimits,
-    /// Set on TLS listeners, and replaced when certificates are reloaded. Empty while the files are unusable.
+    /// TLS configuration of a TLS listener, replaced when certificates are reloaded. Empty while the files are unusable.
     pub tls: Option<Arc<ArcSwapOption<ServerTls>>>,
     /// Warnings about clients with outdated TLS.
     pub weak_tls: Arc<WeakTlsWarnings>,
-    /// Set on WebSocket listeners.
-    pub web: Option<Arc<WebRules>>,
-    pub counts: Arc<Counts>,
+    /// HTTP and WebSocket rules; only set on WebSocket listeners.
+    pub web: Option<Arc<WebSocketRules>>,
+    pub counts: Arc<ListenerCounters>,
 }
 
 /// Counters of a listener.
 #[derive(Default)]
-pub struct Counts {
+pub struct ListenerCounters {
     current: AtomicU64,
     /// The current second, and the connections accepted in it.
     rate: Mutex<(u64, u64)>,
@@ -82,13 +82,13 @@ pub struct Counts {
 }
 
 impl Listener {
-    /// Returns true if both are generations of one listener.
+    /// Returns true if `other` is the same listener, possibly with other settings.
     pub fn is_same_as(&self, other: &Listener) -> bool {
         Arc::ptr_eq(&self.counts, &other.counts)
     }
 
-    /// Returns these rules for a connection that has begun under `before`.
-    pub(crate) fn for_connection(&self, before: &Listener, fixed: FixedValues) -> Listener {
+    /// Returns the settings for an existing connection that was accepted under the older settings `before`.
+    pub(crate) fn for_existing_connection(&self, before: &Listener, fixed: FixedSettingReasons) -> Listener {
         Listener {
             generation: self.generation,
             zone: Arc::new(self.zone.for_connection(&before.zone, fixed)),
@@ -99,8 +99,9 @@ impl Listener {
         }
     }
 
-    /// Maximum length of a CONNECT. A longer one is refused before it is buffered. Together with its other state a connection
-    /// needs little more than 64 KiB before the login; QUIC has the largest state.
+    /// Maximum length of a CONNECT. A longer packet is refused before it is buffered. With this limit a connection needs
+    /// little more than 64 KiB in total before authentication. QUIC gets a lower limit, because its other state is the
+    /// largest.
     pub fn connect_bytes_max(&self) -> usize {
         match self.protocol {
             Protocol::Quic => 16 << 10,
@@ -118,11 +119,12 @@ impl Listener {
     }
 
     /// Returns whether the access rules allow an address.
-    pub fn allows(&self, from: IpAddr) -> bool {
+    pub fn allows_address(&self, from: IpAddr) -> bool {
         self.access.iter().find(|rule| rule.matches(from)).is_none_or(|rule| rule.allow)
     }
 
-    /// Returns the endpoint for a gateway's client. Devices choose the version, so the oldest endpoint gives way to a new one.
+    /// Returns the endpoint for a gateway protocol version. Devices choose the version, so the cache evicts its oldest entry
+    /// when full.
     pub(crate) fn endpoint_for(&self, version: &str) -> Arc<broker::Endpoint> {
         let gateway = self.endpoint.gateway.map(|gateway| gateway.with_version(version));
         let mut versions = self.versions.lock();
@@ -135,7 +137,7 @@ impl Listener {
     }
 
     /// Counts a new connection, or returns the reason for refusing it.
-    pub fn admit(&self, from: IpAddr, second: u64) -> Result<(), &'static str> {
+    pub fn admit_connection(&self, from: IpAddr, second: u64) -> Result<(), &'static str> {
         if self.connections_per_second_max > 0 {
             let mut rate = self.counts.rate.lock();
             if rate.0 != second {
@@ -143,7 +145,7 @@ impl Listener {
             }
             rate.1 += 1;
         }
-        if !self.allows(from) {
+        if !self.allows_address(from) {
             return Err("access");
         }
         if self.counts.current.fetch_add(1, Ordering::Relaxed) >= self.connections_max {
@@ -154,7 +156,7 @@ impl Listener {
     }
 
     /// Creates the stream of an accepted connection.
-    pub fn stream(&self, socket: Socket) -> io::Result<Stream> {
+    pub fn create_stream(&self, socket: Socket) -> io::Result<Stream> {
         let tls = match self.tls.as_ref().map(|tls| tls.load_full()) {
             None => None,
             Some(current) => match current.as_deref() {
@@ -162,7 +164,7 @@ impl Listener {
                 _ => return Err(io::Error::other("the listener has no certificates")),
             },
         };
-        let layers = Layers { tls, web: self.web.clone() };
+        let layers = TransportLayers { tls, web: self.web.clone() };
         match self.proxy_timeout {
             None => Ok(Stream::new(socket, layers)),
             Some(_) => Ok(Stream::behind_proxy(socket, layers)),
@@ -171,7 +173,7 @@ impl Listener {
 
     /// Sets the options of a socket. Connections inherit them from the listening socket, except Unix sockets. Errors are ignored,
     /// as clients can be served without these options.
-    pub fn set_options(&self, socket: &impl AsFd) {
+    pub fn set_socket_options(&self, socket: &impl AsFd) {
         let socket = socket2::SockRef::from(socket);
         let _ = socket.set_tcp_nodelay(self.nodelay);
         if let Some(bytes) = self.recv_buffer_bytes {
@@ -183,18 +185,18 @@ impl Listener {
     }
 
     /// Removes a connection from the count, and counts the cause of its end.
-    pub fn release(&self, cause: &'static str) {
+    pub fn release_connection(&self, cause: &'static str) {
         self.counts.current.fetch_sub(1, Ordering::Relaxed);
         *self.counts.ended.lock().entry(cause).or_default() += 1;
     }
 
     /// Number of open connections.
-    pub fn current(&self) -> u64 {
+    pub fn open_connection_count(&self) -> u64 {
         self.counts.current.load(Ordering::Relaxed)
     }
 
     /// Number of ended connections by cause.
-    pub fn ended(&self) -> BTreeMap<&'static str, u64> {
+    pub fn closed_counts_by_cause(&self) -> BTreeMap<&'static str, u64> {
         self.counts.ended.lock().clone()
     }
 }

@@ -1,5 +1,5 @@
-//! All listeners of this node. They are bound before anything serves and opened once the node is ready. Operators can stop, start
-//! and restart them. Connected clients are not affected by that. `change.rs` applies new settings.
+//! All listeners of this node. They are bound early at startup, and accept clients once the node is ready. Operators can
+//! stop, start and restart them without affecting connected clients. `change.rs` applies new settings.
 
 pub(crate) mod change;
 pub mod crl;
@@ -21,55 +21,55 @@ use tokio::sync::{Notify, watch};
 
 use crate::control::message::{AlarmCommand, ControlHandle};
 use crate::listener::Listener;
-use crate::ready::{Ready, StartError};
+use crate::ready::{StartError, StartupReporter};
 use crate::shard::message::ShardHandle;
-pub use entry::explain;
-use entry::{Entry, State};
+pub use entry::describe_bind_error;
+use entry::{ListenerEntry, ListenerState};
 pub use gateway::GatewayListener;
 pub use settings::UnusableListeners;
 use settings::{RoutingQuotas, invalid_gateways, routing_quotas};
 
-/// The listeners of the settings.
+/// All listeners that the settings define.
 pub struct Listeners {
-    all: watch::Sender<Vec<Arc<Entry>>>,
-    quic: quic::Threads,
-    /// QUIC ports that no listener has any more. They stay bound for their last clients.
-    retired: Mutex<Vec<Arc<quic::Port>>>,
+    all: watch::Sender<Vec<Arc<ListenerEntry>>>,
+    quic: quic::QuicRuntime,
+    /// QUIC ports of removed or moved listeners. They stay bound until their last clients have left.
+    retired: Mutex<Vec<Arc<quic::QuicPort>>>,
     /// Plugins of gateways that have no listeners because their settings are invalid, with the reasons.
     invalid_gateways: Mutex<Vec<(String, String)>>,
-    /// Wakes the one task that waits in [`Listeners::changed`].
+    /// Wakes the single task that waits in [`Listeners::wait_for_change`].
     news: Notify,
     /// True from [`Listeners::open`] until the node stops.
     is_serving: AtomicBool,
-    /// Allows only one change at a time.
-    changing: Arc<tokio::sync::Mutex<Inherited>>,
+    /// Lock that allows only one change of the listeners at a time.
+    changing: Arc<tokio::sync::Mutex<GenerationState>>,
 }
 
-/// The state that one generation of listeners passes to the next.
-struct Inherited {
+/// The state that is carried over to the new listeners when the settings change.
+struct GenerationState {
     generation: u64,
     quotas: RoutingQuotas,
 }
 
-/// Error of a change. The listener is as it was.
+/// Error from starting, stopping or restarting a listener. The listener stays unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum NotChanged {
+pub enum ListenerControlError {
     /// No listener has this id.
     Unknown,
-    /// The listener is stopped, or runs, already.
+    /// The listener is already in the requested state (stopped or running).
     Already,
     /// The address is not available, or a TLS file is unusable.
     Failed(String),
 }
 
 impl Listeners {
-    /// Binds all listeners. The error names all that cannot be bound.
+    /// Binds all listeners. The error lists every listener that cannot be bound.
     pub fn bind(settings: &Settings, shards: usize) -> Result<Listeners, StartError> {
         let mut all = Vec::new();
         let mut wrong = Vec::new();
         let quotas = routing_quotas(settings, &RoutingQuotas::new());
         for from in settings.all_listeners() {
-            match Entry::bind(settings, from, &quotas, shards) {
+            match ListenerEntry::bind(settings, from, &quotas, shards) {
                 Ok(one) => all.push(one),
                 Err(why) => wrong.push(format!(
                     "Failed to start {} listener on {}: {why}",
@@ -79,7 +79,7 @@ impl Listeners {
             }
         }
         let of_mqtt = all.iter().filter(|entry| entry.gateway.is_none());
-        let faults: Vec<String> = of_mqtt.filter_map(Entry::fault_message).collect();
+        let faults: Vec<String> = of_mqtt.filter_map(ListenerEntry::fault_message).collect();
         if !wrong.is_empty() || (faults.len() == settings.listeners.len() && !faults.is_empty()) {
             return Err(StartError([wrong, faults].concat().join("\n")));
         }
@@ -94,21 +94,21 @@ impl Listeners {
         }
         Ok(Listeners {
             all: watch::Sender::new(all.into_iter().map(Arc::new).collect()),
-            quic: quic::Threads::default(),
+            quic: quic::QuicRuntime::default(),
             retired: Mutex::default(),
             invalid_gateways: Mutex::new(invalid_gateways(settings)),
             news: Notify::new(),
             is_serving: AtomicBool::new(false),
-            changing: Arc::new(Inherited { generation: 0, quotas }.into()),
+            changing: Arc::new(GenerationState { generation: 0, quotas }.into()),
         })
     }
 
-    /// Begins to accept clients. Early ones have been waiting in the backlog.
-    pub async fn open(&self, shards: &[ShardHandle], ready: &Ready) {
+    /// Starts accepting clients. Clients that connected earlier have been waiting in the socket backlog.
+    pub async fn open(&self, shards: &[ShardHandle], ready: &StartupReporter) {
         let _changing = self.changing.lock().await;
         self.is_serving.store(true, Ordering::Relaxed);
         for entry in self.entries() {
-            if entry.open_bound(&self.quic, shards) {
+            if entry.open_if_bound(&self.quic, shards) {
                 let Listener { id, address, .. } = &*entry.listener;
                 ready.print(&format!("Start {id} listener on {address} successfully."));
             } else if let Some(fault) = entry.fault_message() {
@@ -121,22 +121,23 @@ impl Listeners {
     }
 
     /// Waits until listeners may have opened or closed.
-    pub async fn changed(&self) {
+    pub async fn wait_for_change(&self) {
         self.news.notified().await;
     }
 
-    /// Returns the open ports of a gateway, after a change that is in progress.
-    pub async fn of_gateway(&self, kind: Kind) -> Vec<Arc<GatewayListener>> {
+    /// Returns the open ports of a gateway. Waits for a change of the listeners that is in progress.
+    pub async fn open_ports_of_gateway(&self, kind: Kind) -> Vec<Arc<GatewayListener>> {
         let _changing = self.changing.lock().await;
-        let open = self.entries().filter(|entry| matches!(*entry.state.lock(), State::Open { .. }));
+        let open = self.entries().filter(|entry| matches!(*entry.state.lock(), ListenerState::Open { .. }));
         open.filter_map(|entry| entry.gateway.clone()).filter(|port| port.kind == kind).collect()
     }
 
     /// Binds the ports of gateways that had to wait for the end of an older listener.
     pub fn bind_gateways(&self, control: &ControlHandle) {
-        for entry in self.entries().filter(|entry| entry.runs()) {
+        for entry in self.entries().filter(|entry| entry.is_running()) {
             if let Some(Err(why)) = entry.gateway.as_ref().map(|port| port.bind()) {
-                *entry.state.lock() = entry.failure(explain(&why, &entry.listener.address));
+                *entry.state.lock() =
+                    entry.state_after_error(describe_bind_error(&why, &entry.listener.address));
                 control.tell(AlarmCommand::ListenerFaults(self.faults()));
             }
         }
@@ -147,14 +148,14 @@ impl Listeners {
         for entry in
             self.entries().filter(|entry| entry.gateway.as_ref().is_some_and(|port| port.kind == kind))
         {
-            *entry.state.lock() = State::BadFiles(why.to_owned());
+            *entry.state.lock() = ListenerState::BadFiles(why.to_owned());
         }
         control.tell(AlarmCommand::ListenerFaults(self.faults()));
     }
 
     /// Returns each listener, and whether it accepts clients or will when the node is ready.
-    pub fn each(&self) -> impl Iterator<Item = (Arc<Listener>, bool)> + use<> {
-        self.entries().map(|entry| (entry.listener.clone(), entry.runs()))
+    pub fn all_with_status(&self) -> impl Iterator<Item = (Arc<Listener>, bool)> + use<> {
+        self.entries().map(|entry| (entry.listener.clone(), entry.is_running()))
     }
 
     /// Returns the listeners that are closed because of a fault, with the reasons.
@@ -165,56 +166,70 @@ impl Listeners {
 
     /// Returns the certificates in use.
     pub fn certificates(&self) -> Vec<Certificate> {
-        self.each_tls().flat_map(|tls| tls.certificates.lock().clone()).collect()
+        self.tls_states().flat_map(|tls| tls.certificates.lock().clone()).collect()
     }
 
-    /// Closes the sockets of a listener. Its connections stay.
-    pub async fn stop(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, NotChanged> {
+    /// Closes the listening sockets of a listener. Existing connections stay open.
+    pub async fn stop(
+        &self,
+        id: &str,
+        shards: &[ShardHandle],
+    ) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         if let Some(port) = &entry.gateway {
             let plugin = port.kind.plugin();
-            return Err(NotChanged::Failed(format!("it closes with `emqx_ctl plugins unload {plugin}`")));
+            return Err(ListenerControlError::Failed(format!(
+                "it closes with `emqx_ctl plugins unload {plugin}`"
+            )));
         }
-        // An operator who stops a listener with a fault does not want it to open by itself.
-        if matches!(*entry.state.lock(), State::Stopped) {
-            return Err(NotChanged::Already);
+        // A listener that is closed by a fault can also be stopped, so that it does not reopen automatically.
+        if matches!(*entry.state.lock(), ListenerState::Stopped) {
+            return Err(ListenerControlError::Already);
         }
-        entry.close(State::Stopped, shards).await;
+        entry.close(ListenerState::Stopped, shards).await;
         tracing::info!(listener = id, "a listener was stopped");
         Ok(entry.listener.clone())
     }
 
     /// Opens a listener that was stopped.
-    pub async fn start(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, NotChanged> {
+    pub async fn start(
+        &self,
+        id: &str,
+        shards: &[ShardHandle],
+    ) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
-        if entry.runs() {
-            return Err(NotChanged::Already);
+        if entry.is_running() {
+            return Err(ListenerControlError::Already);
         }
-        self.reopen(&entry, shards).await.map_err(NotChanged::Failed)?;
+        self.reopen(&entry, shards).await.map_err(ListenerControlError::Failed)?;
         tracing::info!(listener = id, "a listener was started");
         Ok(entry.listener.clone())
     }
 
     /// Reloads the certificates of a listener and replaces its sockets, or opens it if it was stopped. The new sockets are bound
     /// before the old ones are closed, so that the port is always open.
-    pub async fn restart(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, NotChanged> {
+    pub async fn restart(
+        &self,
+        id: &str,
+        shards: &[ShardHandle],
+    ) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
-        self.reopen(&entry, shards).await.map_err(NotChanged::Failed)?;
+        self.reopen(&entry, shards).await.map_err(ListenerControlError::Failed)?;
         tracing::info!(listener = id, "a listener was restarted");
         Ok(entry.listener.clone())
     }
 
-    /// Reloads the certificates of all listeners, open or not. Existing connections are not affected. A listener with unusable
-    /// files keeps its certificates; the result has a message for each of these.
+    /// Reloads the certificates of all listeners, open or not. Existing connections are not affected. A listener with
+    /// unusable files keeps its old certificates; the result has an error message for each such listener.
     pub async fn reload_certificates(&self) -> Vec<String> {
         let _changing = self.changing.lock().await;
         let mut wrong = Vec::new();
         for entry in self.entries() {
             let listener = &entry.listener;
-            match entry.read_certificates().await {
+            match entry.reload_certificates().await {
                 Ok(()) => {}
                 Err(why) => {
                     tracing::warn!(listener = %listener.id, %why, "a listener keeps the certificates that it has");
@@ -228,15 +243,15 @@ impl Listeners {
         wrong
     }
 
-    /// Gives a listener other pre-shared keys. Existing connections are not affected.
+    /// Replaces the pre-shared keys of a listener. Existing connections are not affected.
     pub async fn set_psk(&self, id: &str, psk: config::Psk) -> Result<(), String> {
         let _changing = self.changing.lock().await;
-        let Some(tls) = self.each_tls().find(|tls| tls.id == id) else { return Ok(()) };
+        let Some(tls) = self.tls_states().find(|tls| tls.id == id) else { return Ok(()) };
         tls.from.lock().psk = Some(psk);
         tls.reload().await
     }
 
-    /// Stops accepting clients over QUIC, as the node stops. New settings open no listener after that.
+    /// Stops accepting QUIC clients when the node stops. After this call, new settings do not open any listener.
     pub fn begin_stop(&self) {
         self.is_serving.store(false, Ordering::Relaxed);
         for entry in self.entries() {
@@ -244,37 +259,37 @@ impl Listeners {
         }
     }
 
-    /// Closes the QUIC connections. They first get time to end by themselves.
-    pub async fn end_quic(&self) {
+    /// Closes all QUIC connections, after giving them time to end by themselves.
+    pub async fn close_quic_connections(&self) {
         for port in self.quic_ports() {
-            port.end().await;
+            port.close_connections().await;
         }
     }
 
     /// Removes the files of Unix sockets. The shards must have closed the sockets.
     pub fn remove_socket_files(&self) {
         for entry in self.entries() {
-            *entry.state.lock() = State::Stopped;
+            *entry.state.lock() = ListenerState::Stopped;
         }
     }
 
-    async fn reopen(&self, entry: &Entry, shards: &[ShardHandle]) -> Result<(), String> {
+    async fn reopen(&self, entry: &ListenerEntry, shards: &[ShardHandle]) -> Result<(), String> {
         entry.reopen(&self.quic, shards).await.inspect(|()| self.news.notify_one())
     }
 
-    fn entries(&self) -> std::vec::IntoIter<Arc<Entry>> {
+    fn entries(&self) -> std::vec::IntoIter<Arc<ListenerEntry>> {
         self.all.borrow().clone().into_iter()
     }
 
-    fn each_tls(&self) -> impl Iterator<Item = Arc<tls::Tls>> + use<> {
+    fn tls_states(&self) -> impl Iterator<Item = Arc<tls::ListenerTlsState>> + use<> {
         self.entries().filter_map(|entry| entry.tls.clone())
     }
 
-    fn quic_ports(&self) -> Vec<Arc<quic::Port>> {
+    fn quic_ports(&self) -> Vec<Arc<quic::QuicPort>> {
         self.entries().filter_map(|entry| entry.quic.clone()).chain(self.retired.lock().clone()).collect()
     }
 
-    fn find(&self, id: &str) -> Result<Arc<Entry>, NotChanged> {
-        self.entries().find(|entry| *entry.listener.id == *id).ok_or(NotChanged::Unknown)
+    fn find(&self, id: &str) -> Result<Arc<ListenerEntry>, ListenerControlError> {
+        self.entries().find(|entry| *entry.listener.id == *id).ok_or(ListenerControlError::Unknown)
     }
 }

@@ -1,5 +1,5 @@
-//! The memory limit of the whole node (`node.max_memory`). As the use comes near the limit, the node takes one measure after the
-//! other: [`broker::Pressure`].
+//! The memory limit of the whole node (`node.max_memory`). As memory use approaches the limit, the node takes increasingly
+//! strong measures: see the levels of [`broker::Pressure`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -9,62 +9,63 @@ use arc_swap::ArcSwap;
 use broker::Pressure;
 use config::MemoryLimit;
 use platform::allocator::release_free_memory;
-use platform::cgroup::{Group, Groups};
+use platform::cgroup::{Cgroup, CgroupChain};
 use platform::format::size;
-use platform::host::{self, Resident};
+use platform::host::{self, ResidentMemory};
 
 use crate::control::message::{AlarmCommand, ControlHandle};
 use crate::shard::message::ShardHandle;
 use crate::shard::message::{ClientCommand, ShardCommand};
 
-/// The use at which each step begins, in percent of the limit.
+/// The memory use at which each pressure level begins, in percent of the limit.
 const STEPS: [(Pressure, u64); 4] =
     [(Pressure::Admission, 80), (Pressure::Shed, 85), (Pressure::Refuse, 90), (Pressure::Evict, 95)];
-/// A step ends when the use is so far below its beginning, in percent of the limit.
+/// A pressure level ends when memory use falls this far below its threshold, in percent of the limit.
 const HYSTERESIS: u64 = 3;
-/// The use at which the largest replicated queues stop growing, and the part of it that their queues have to hold then, in percent of the
-/// limit. No eviction frees these queues, so they stop growing before any client is refused.
+/// Memory use, in percent of the limit, at which the largest replicated queues stop growing. `REPLICATED_QUEUES` is the
+/// share that these queues may then hold. Eviction cannot free them, so they are limited before any client is refused.
 const REPLICATED: u64 = 70;
 const REPLICATED_QUEUES: u64 = 10;
-/// Mapped files count up to this share, in percent of the limit. No step frees them, so they must not hold the node in one (ADR 0058).
+/// Mapped files count up to this percentage of the limit. No measure frees them, so they must not cause lasting pressure
+/// (ADR 0058).
 const FILES_MAX: u64 = 50;
-/// The limit without a setting, in percent of the memory of the host or the control group.
+/// The default memory limit, in percent of the memory of the host or the control group.
 const SHARE: u64 = 80;
-/// Longest interval of the checks while less than half of the limit is used.
+/// Maximum interval between memory checks while less than half of the limit is used.
 const CHECK_SELDOM: Duration = Duration::from_millis(200);
-/// Longest interval of the checks while more is used.
+/// Maximum interval between memory checks while at least half of the limit is used.
 const CHECK_OFTEN: Duration = Duration::from_millis(10);
-/// Shortest interval of the checks.
+/// Minimum interval between memory checks.
 const CHECK_MIN: Duration = Duration::from_millis(2);
-/// Shortest pause between two evictions: the memory of an evicted client is free only a moment later.
+/// Minimum time between two evictions, because the memory of an evicted client is freed with a short delay.
 const EVICT_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which all threads return freed memory to the system while memory is short. Memory that another thread has freed
 /// returns to the allocator of its owner only when the owner collects it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(500);
-/// Time without evictions after a piece of a large session has come. Until its pieces are freed the session takes twice its size, and
-/// the client that is about to empty it would be the victim.
+/// Time without evictions after a piece of a large session has arrived from a peer. Until its pieces are freed, the session
+/// takes twice its size, so its client would be evicted just before it empties the queue.
 const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
-/// Most clients that one check evicts.
+/// Maximum number of clients that one memory check evicts.
 const EVICTED_AT_ONCE: usize = 16;
-/// Clients are evicted only if all of them together hold at least this part of the excess: one in so many bytes.
+/// Clients are evicted only if together they hold at least 1/`WORTHWHILE` of the memory that has to be freed.
 const WORTHWHILE: u64 = 10;
 
-/// A use of memory and its limit.
-struct Meter {
-    /// The control group whose charge is the use; `None` if it is the resident memory of the process.
-    group: Option<Group>,
+/// One measurement of memory use, together with the limit that applies to it.
+struct MemoryMeter {
+    /// The control group whose memory charge is measured; `None` to measure the resident memory of the process.
+    group: Option<Cgroup>,
     limit: u64,
     used: AtomicU64,
 }
 
-impl Meter {
-    fn new(group: Option<Group>, limit: u64) -> Meter {
-        Meter { group, limit, used: AtomicU64::new(0) }
+impl MemoryMeter {
+    fn new(group: Option<Cgroup>, limit: u64) -> MemoryMeter {
+        MemoryMeter { group, limit, used: AtomicU64::new(0) }
     }
 
-    fn measure(&self, resident: Resident) -> u64 {
+    fn measure(&self, resident: ResidentMemory) -> u64 {
         let of_process = resident.data + resident.files.min(self.limit / 100 * FILES_MAX);
-        let used = self.group.as_ref().and_then(Group::used).unwrap_or(of_process);
+        let used = self.group.as_ref().and_then(Cgroup::used_bytes).unwrap_or(of_process);
         self.used.store(used, Ordering::Relaxed);
         used
     }
@@ -73,61 +74,66 @@ impl Meter {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// The use at which the first step begins.
-    fn first_step(&self) -> u64 {
+    /// Returns the memory use in bytes at which the first pressure level begins.
+    fn first_level_threshold(&self) -> u64 {
         self.limit / 100 * STEPS[0].1
     }
 }
 
-/// Limits and use of memory, for all threads to read.
-pub struct Gauge {
-    /// The limit of the setting comes first. Empty if there is no limit.
-    meters: ArcSwap<Vec<Meter>>,
-    /// 0 while memory is not short for these queues.
+/// The memory limits and the current memory use of the node, readable from all threads.
+pub struct MemoryGauge {
+    /// The memory limits with their measured use; the configured limit comes first. Empty if there is no limit.
+    meters: ArcSwap<Vec<MemoryMeter>>,
+    /// Size limit in bytes for the replicated queues; 0 while memory is not short enough to limit them.
     replicated_queues_max: AtomicU64,
     step: AtomicU8,
     arrival_at: parking_lot::Mutex<Option<std::time::Instant>>,
 }
 
-impl Gauge {
+impl MemoryGauge {
     /// Creates a gauge with the limit of the settings. If the process is in a control group with a limit, the charge of the group
     /// counts: the kernel kills by it, and it includes some kilobytes for each socket.
-    pub fn new(limit: MemoryLimit) -> Gauge {
-        Gauge::within(&Groups::of_this_process(), host::total_memory(), limit)
+    pub fn new(limit: MemoryLimit) -> MemoryGauge {
+        MemoryGauge::with_control_groups(&CgroupChain::of_this_process(), host::total_memory(), limit)
     }
 
-    fn within(groups: &Groups, total: u64, limit: MemoryLimit) -> Gauge {
-        let tightest = groups.tightest(total);
+    fn with_control_groups(groups: &CgroupChain, total: u64, limit: MemoryLimit) -> MemoryGauge {
+        let tightest = groups.lowest_limit(total);
         let of_group = |share| {
-            tightest.map(|(group, limit): (&Group, u64)| Meter::new(Some(group.clone()), limit / 100 * share))
+            tightest.map(|(group, limit): (&Cgroup, u64)| {
+                MemoryMeter::new(Some(group.clone()), limit / 100 * share)
+            })
         };
         let meters = match limit {
             MemoryLimit::Off => Vec::new(),
-            MemoryLimit::Bytes(bytes) => [Meter::new(None, bytes)].into_iter().chain(of_group(100)).collect(),
+            MemoryLimit::Bytes(bytes) => {
+                [MemoryMeter::new(None, bytes)].into_iter().chain(of_group(100)).collect()
+            }
             MemoryLimit::Share => {
-                let of_host = || (total > 0).then(|| Meter::new(None, total / 100 * SHARE));
+                let of_host = || (total > 0).then(|| MemoryMeter::new(None, total / 100 * SHARE));
                 of_group(SHARE).or_else(of_host).into_iter().collect()
             }
         };
-        let gauge = Gauge {
+        let gauge = MemoryGauge {
             meters: ArcSwap::from_pointee(meters),
             replicated_queues_max: AtomicU64::new(0),
             step: AtomicU8::new(0),
             arrival_at: None.into(),
         };
-        gauge.check(host::resident());
+        gauge.update_pressure(host::resident_memory());
         gauge
     }
 
-    /// A piece of a session has come from another node.
-    pub fn note_arrival(&self) {
+    /// Records that a piece of a session has arrived from another node, which pauses evictions.
+    pub fn record_session_arrival(&self) {
         *self.arrival_at.lock() = Some(std::time::Instant::now());
     }
 
-    /// Refuses a lower limit at which the node would turn clients away at once. A mistyped unit must not evict all sessions.
+    /// Rejects a lower limit at which the node would immediately refuse clients, so that a mistyped unit cannot evict all
+    /// sessions.
     pub fn check_limit(&self, limit: MemoryLimit) -> Result<(), String> {
-        let new = Gauge::new(limit);
-        match new.reading() {
+        let new = MemoryGauge::new(limit);
+        match new.used_and_limit() {
             Some((used, limit)) if new.pressure() > self.pressure() => Err(format!(
                 "node.max_memory: the node uses {} already, and refuses clients from {} % of {} on",
                 size(used),
@@ -138,26 +144,27 @@ impl Gauge {
         }
     }
 
-    /// Replaces the limit. The next check takes the step for it.
+    /// Replaces the limit. The next memory check updates the pressure level.
     pub fn set_limit(&self, limit: MemoryLimit) {
-        self.meters.store(Gauge::new(limit).meters.into_inner());
+        self.meters.store(MemoryGauge::new(limit).meters.into_inner());
     }
 
-    /// Returns use and limit of the meter to report: that of the setting, unless only the other one is near its limit.
-    fn reading(&self) -> Option<(u64, u64)> {
+    /// Returns the use and limit to report: those of the configured limit, unless only the control group is near its limit.
+    fn used_and_limit(&self) -> Option<(u64, u64)> {
         let meters = self.meters.load();
-        let meter = meters.iter().find(|meter| meter.used() >= meter.first_step()).or(meters.first())?;
+        let meter =
+            meters.iter().find(|meter| meter.used() >= meter.first_level_threshold()).or(meters.first())?;
         Some((meter.used(), meter.limit))
     }
 
     /// Returns the limit in bytes, if there is one.
     pub fn limit(&self) -> Option<u64> {
-        self.reading().map(|(_, limit)| limit)
+        self.used_and_limit().map(|(_, limit)| limit)
     }
 
     /// Returns the bytes used at the last check.
     pub fn used(&self) -> u64 {
-        self.reading().map_or_else(|| host::memory().0, |(used, _)| used)
+        self.used_and_limit().map_or_else(|| host::memory().0, |(used, _)| used)
     }
 
     /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
@@ -166,18 +173,22 @@ impl Gauge {
     }
 
     /// Returns the bytes that are left until new clients are refused.
-    pub fn free(&self) -> u64 {
+    pub fn bytes_until_refusal(&self) -> u64 {
         let meters = self.meters.load();
-        meters.iter().map(|meter| meter.first_step().saturating_sub(meter.used())).min().unwrap_or(u64::MAX)
+        meters
+            .iter()
+            .map(|meter| meter.first_level_threshold().saturating_sub(meter.used()))
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
-    /// Returns whether so many more bytes leave memory for new clients.
+    /// Returns whether the node can use `bytes` more memory and still admit new clients.
     pub fn has_capacity_for(&self, bytes: u64) -> bool {
         let below_first_step = |limit: u64| limit / 100 * (STEPS[0].1 - HYSTERESIS);
         self.limit().is_none_or(|limit| self.used().saturating_add(bytes) < below_first_step(limit))
     }
 
-    /// Returns the present step.
+    /// Returns the current memory pressure level.
     pub fn pressure(&self) -> Pressure {
         match self.step.load(Ordering::Relaxed) {
             0 => Pressure::None,
@@ -188,10 +199,10 @@ impl Gauge {
         }
     }
 
-    /// Measures the memory; `resident` is that of the process. Returns the steps before and after.
-    fn check(&self, resident: Resident) -> (Pressure, Pressure) {
+    /// Measures memory use, given the resident memory of the process. Returns the previous and the new pressure level.
+    fn update_pressure(&self, resident: ResidentMemory) -> (Pressure, Pressure) {
         let (before, meters) = (self.pressure(), self.meters.load());
-        let steps = meters.iter().map(|meter| step(meter.measure(resident), meter.limit, before));
+        let steps = meters.iter().map(|meter| pressure_level(meter.measure(resident), meter.limit, before));
         let now = steps.max().unwrap_or(Pressure::None);
         self.step.store(now as u8, Ordering::Relaxed);
         let share = if self.replicated_queues_max().is_some() { REPLICATED - HYSTERESIS } else { REPLICATED };
@@ -206,18 +217,21 @@ impl Gauge {
         self.meters.load().iter().any(|meter| meter.used() >= meter.limit / 2)
     }
 
-    /// Returns the time until the next check. Clients can fill a byte per nanosecond, and must not pass over a step in between.
-    fn pause(&self) -> Duration {
+    /// Returns the time until the next check. It assumes growth of one byte per nanosecond, so that no pressure level is
+    /// skipped.
+    fn next_check_delay(&self) -> Duration {
         let meters = self.meters.load();
-        let capacity = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
+        let capacity = |meter: &MemoryMeter| {
+            meter.first_level_threshold().saturating_sub(meter.used()).max(meter.limit / 20)
+        };
         let capacity = meters.iter().map(capacity).min().unwrap_or(u64::MAX);
         Duration::from_nanos(capacity)
             .clamp(CHECK_MIN, if self.is_near_limit() { CHECK_OFTEN } else { CHECK_SELDOM })
     }
 }
 
-/// Returns the step for a use of memory; `before` is the present one.
-fn step(used: u64, limit: u64, before: Pressure) -> Pressure {
+/// Returns the pressure level for the given memory use; `before` is the current level.
+fn pressure_level(used: u64, limit: u64, before: Pressure) -> Pressure {
     let reached = |share: u64| used >= limit / 100 * share;
     let is_due = |(step, share): &(Pressure, u64)| {
         if *step <= before { reached(share - HYSTERESIS) } else { reached(*share) }
@@ -225,9 +239,9 @@ fn step(used: u64, limit: u64, before: Pressure) -> Pressure {
     STEPS.iter().rev().find(|step| is_due(step)).map_or(Pressure::None, |(step, _)| *step)
 }
 
-/// Checks the memory for as long as it is polled: evicts clients, and returns freed memory to the system.
-pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
-    if let Some((used, limit)) = gauge.reading().filter(|_| gauge.pressure() > Pressure::None) {
+/// Monitors memory use until the future is dropped: evicts clients, and returns freed memory to the system.
+pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
+    if let Some((used, limit)) = gauge.used_and_limit().filter(|_| gauge.pressure() > Pressure::None) {
         tracing::error!(
             limit,
             used,
@@ -236,20 +250,20 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
         control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
     }
     let (mut evicted_at, mut released_at) = (tokio::time::Instant::now(), tokio::time::Instant::now());
-    let (mut trend, mut is_eviction_useless) = (Trend::default(), false);
+    let (mut trend, mut is_eviction_useless) = (MemoryTrend::default(), false);
     loop {
-        tokio::time::sleep(gauge.pause()).await;
-        let resident = host::resident();
-        let (before, now) = gauge.check(resident);
+        tokio::time::sleep(gauge.next_check_delay()).await;
+        let resident = host::resident_memory();
+        let (before, now) = gauge.update_pressure(resident);
         let (used, limit) = (gauge.used(), gauge.limit().unwrap_or(u64::MAX));
         if before != now {
             is_eviction_useless &= now == Pressure::Evict;
-            report(used, limit, before, now, &control);
+            report_pressure_change(used, limit, before, now, &control);
         }
         let is_arriving = || gauge.arrival_at.lock().is_some_and(|at| at.elapsed() < ARRIVAL_PAUSE);
         if now == Pressure::Evict && !is_arriving() && evicted_at.elapsed() >= EVICT_PAUSE {
             let bytes = used.saturating_sub(limit / 100 * (STEPS[3].1 - HYSTERESIS));
-            let was_useful = evict(&shards, bytes).await;
+            let was_useful = evict_largest_clients(&shards, bytes).await;
             if !was_useful && !std::mem::replace(&mut is_eviction_useless, true) {
                 tracing::error!(
                     used,
@@ -261,7 +275,7 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
         }
         let is_short = now > Pressure::None && released_at.elapsed() >= RELEASE_PAUSE;
         if is_short {
-            // Readiness follows the alarm, so it returns after an operator has cleared it.
+            // Raise the alarm again in case an operator has cleared it, because readiness depends on the alarm.
             control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
         }
         if trend.has_settled(resident.data + resident.files) || is_short {
@@ -274,17 +288,17 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
     }
 }
 
-/// Detects when the use of memory has changed and is constant again. That is the time to return freed memory: an allocator does
-/// so only when it is asked for memory, and an idle node asks for none.
+/// Detects when memory use has changed and is stable again. That is the time to return freed memory to the system: the
+/// allocator does so only during allocations, and an idle node makes none.
 #[derive(Default)]
-struct Trend {
+struct MemoryTrend {
     last: u64,
-    /// The constant use before the change.
+    /// Memory use in bytes during the last stable period.
     settled: u64,
 }
 
-impl Trend {
-    /// Takes the present use in bytes.
+impl MemoryTrend {
+    /// Records the current memory use in bytes. Returns true if it has just become stable at a new level.
     fn has_settled(&mut self, used: u64) -> bool {
         let is_constant = std::mem::replace(&mut self.last, used) == used;
         let has_changed = used.abs_diff(self.settled) > self.settled / 32;
@@ -295,7 +309,7 @@ impl Trend {
     }
 }
 
-fn report(used: u64, limit: u64, before: Pressure, now: Pressure, control: &ControlHandle) {
+fn report_pressure_change(used: u64, limit: u64, before: Pressure, now: Pressure, control: &ControlHandle) {
     if now > before {
         let measure = match now {
             Pressure::None | Pressure::Admission => "new clients are refused",
@@ -313,9 +327,9 @@ fn report(used: u64, limit: u64, before: Pressure, now: Pressure, control: &Cont
     }
 }
 
-/// Evicts the clients that hold the most memory, until so many bytes are free. Returns `false` without any eviction if all
+/// Evicts the clients that hold the most memory, until `bytes` bytes are freed. Returns `false` without any eviction if all
 /// clients together hold too little.
-async fn evict(shards: &[ShardHandle], bytes: u64) -> bool {
+async fn evict_largest_clients(shards: &[ShardHandle], bytes: u64) -> bool {
     let (mut all, mut held_by_all) = (Vec::new(), 0);
     for (number, shard) in shards.iter().enumerate() {
         let count = EVICTED_AT_ONCE;
@@ -350,7 +364,7 @@ mod tests {
 
     #[test]
     fn memory_has_settled_once_it_is_constant_after_a_change() {
-        let mut trend = Trend::default();
+        let mut trend = MemoryTrend::default();
         let uses =
             [(100, false), (150, false), (150, true), (120, false), (120, true), (120, false), (121, false)];
         for (used, expected) in uses.into_iter().chain([(121, false), (300, false), (300, true)]) {
@@ -358,36 +372,38 @@ mod tests {
         }
     }
 
-    fn megabytes(data: u64, files: u64) -> Resident {
-        Resident { data: data * 1_000_000, files: files * 1_000_000 }
+    fn megabytes(data: u64, files: u64) -> ResidentMemory {
+        ResidentMemory { data: data * 1_000_000, files: files * 1_000_000 }
     }
 
     #[test]
     fn a_shortage_ends_with_its_data_however_much_of_the_program_is_mapped() {
-        let gauge = Gauge::within(&Groups::default(), 0, MemoryLimit::Bytes(100_000_000));
-        assert_eq!(gauge.check(megabytes(12, 20)).1, Pressure::None);
-        assert_eq!(gauge.check(megabytes(41, 50)).1, Pressure::Refuse);
-        assert_eq!(gauge.check(megabytes(41, 70)).1, Pressure::Refuse);
-        assert_eq!(gauge.check(megabytes(12, 70)).1, Pressure::None);
+        let gauge =
+            MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
+        assert_eq!(gauge.update_pressure(megabytes(12, 20)).1, Pressure::None);
+        assert_eq!(gauge.update_pressure(megabytes(41, 50)).1, Pressure::Refuse);
+        assert_eq!(gauge.update_pressure(megabytes(41, 70)).1, Pressure::Refuse);
+        assert_eq!(gauge.update_pressure(megabytes(12, 70)).1, Pressure::None);
         assert_eq!(gauge.used(), 62_000_000);
     }
 
     #[test]
     fn the_limit_of_replicated_queues_ends_at_a_lower_use_than_it_begins() {
-        let gauge = Gauge::within(&Groups::default(), 0, MemoryLimit::Bytes(100_000_000));
+        let gauge =
+            MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
         for (data, is_limited) in [(10, false), (69, false), (70, true), (67, true), (66, false)] {
-            gauge.check(megabytes(data, 0));
+            gauge.update_pressure(megabytes(data, 0));
             assert_eq!(gauge.replicated_queues_max(), is_limited.then_some(10_000_000), "{data} MB");
         }
     }
 
     /// A container with a limit of 500 MB and that charge in MB.
-    fn container(root: &std::path::Path, charge: u64) -> Groups {
+    fn container(root: &std::path::Path, charge: u64) -> CgroupChain {
         let write = |name: &str, text: String| std::fs::write(root.join(name), text).expect("writes");
         write("memory.max", "500000000".into());
         write("memory.current", (charge * 1_000_000).to_string());
         write("memory.stat", "inactive_file 0\n".into());
-        Groups::find("0::/\n", root)
+        CgroupChain::find("0::/\n", root)
     }
 
     #[test]
@@ -403,25 +419,27 @@ mod tests {
             (MemoryLimit::Off, 500, None, Pressure::None),
         ];
         for (setting, charge, limit, step) in cases {
-            let gauge = Gauge::within(&container(root.path(), charge), 8_000_000_000, setting);
-            gauge.check(megabytes(30, 20));
+            let gauge =
+                MemoryGauge::with_control_groups(&container(root.path(), charge), 8_000_000_000, setting);
+            gauge.update_pressure(megabytes(30, 20));
             let found = (gauge.limit().map(|bytes| bytes / 1_000_000), gauge.pressure());
             assert_eq!(found, (limit, step), "{setting:?} {charge}");
         }
-        let host = Gauge::within(&Groups::default(), 1_000_000_000, MemoryLimit::Share);
-        host.check(megabytes(30, 20));
+        let host =
+            MemoryGauge::with_control_groups(&CgroupChain::default(), 1_000_000_000, MemoryLimit::Share);
+        host.update_pressure(megabytes(30, 20));
         assert_eq!((host.limit(), host.used()), (Some(800_000_000), 50_000_000));
     }
 
     #[test]
     fn a_step_ends_at_a_lower_use_than_it_begins() {
-        assert_eq!(step(79, 100, Pressure::None), Pressure::None);
-        assert_eq!(step(80, 100, Pressure::None), Pressure::Admission);
-        assert_eq!(step(78, 100, Pressure::Admission), Pressure::Admission);
-        assert_eq!(step(76, 100, Pressure::Admission), Pressure::None);
-        assert_eq!(step(99, 100, Pressure::None), Pressure::Evict);
-        assert_eq!(step(93, 100, Pressure::Evict), Pressure::Evict);
-        assert_eq!(step(91, 100, Pressure::Evict), Pressure::Refuse);
-        assert_eq!(step(0, 100, Pressure::Evict), Pressure::None);
+        assert_eq!(pressure_level(79, 100, Pressure::None), Pressure::None);
+        assert_eq!(pressure_level(80, 100, Pressure::None), Pressure::Admission);
+        assert_eq!(pressure_level(78, 100, Pressure::Admission), Pressure::Admission);
+        assert_eq!(pressure_level(76, 100, Pressure::Admission), Pressure::None);
+        assert_eq!(pressure_level(99, 100, Pressure::None), Pressure::Evict);
+        assert_eq!(pressure_level(93, 100, Pressure::Evict), Pressure::Evict);
+        assert_eq!(pressure_level(91, 100, Pressure::Evict), Pressure::Refuse);
+        assert_eq!(pressure_level(0, 100, Pressure::Evict), Pressure::None);
     }
 }

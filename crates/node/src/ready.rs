@@ -9,9 +9,9 @@ use platform::product::{PRODUCT, VERSION};
 
 use crate::service_manager;
 
-/// The receiver of the outcome. It gets the first of [`Ready::ready`] and [`Ready::failed`], also from clones.
+/// Reports the outcome of the node's start. Only the first call of `report_ready` or `report_failure` on any clone counts.
 #[derive(Debug, Clone)]
-pub struct Ready {
+pub struct StartupReporter {
     waiter: Arc<Mutex<Option<File>>>,
     console: bool,
 }
@@ -28,19 +28,19 @@ impl std::fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-impl Ready {
-    /// No process waits. Messages of the start go to standard output.
-    pub fn console() -> Self {
+impl StartupReporter {
+    /// Creates a reporter that prints startup messages to standard output. No process waits for the outcome.
+    pub fn to_console() -> Self {
         Self { waiter: Arc::new(Mutex::new(None)), console: true }
     }
 
-    /// No process waits, and there are no messages; for tests.
-    pub fn silent() -> Self {
+    /// Creates a reporter that discards all messages; for tests.
+    pub fn without_output() -> Self {
         Self { waiter: Arc::new(Mutex::new(None)), console: false }
     }
 
-    /// A process waits at the other end of this pipe.
-    pub fn pipe(waiter: File) -> Self {
+    /// Creates a reporter for a process that waits for the outcome at the other end of this pipe.
+    pub fn to_pipe(waiter: File) -> Self {
         Self { waiter: Arc::new(Mutex::new(Some(waiter))), console: false }
     }
 
@@ -60,17 +60,17 @@ impl Ready {
         }
     }
 
-    /// Reports that the node serves.
-    pub fn ready(&self) {
+    /// Reports that the node has started and serves clients.
+    pub fn report_ready(&self) {
         self.print(&format!("{} {} is running now!", PRODUCT, VERSION));
         self.send("ready\n");
         if self.console {
-            service_manager::ready();
+            service_manager::notify_ready();
         }
     }
 
     /// Reports that the node does not start; `text` is the reason.
-    pub fn failed(&self, text: &str) {
+    pub fn report_failure(&self, text: &str) {
         self.send(&format!("failed: {text}\n"));
     }
 

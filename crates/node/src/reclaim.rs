@@ -1,4 +1,5 @@
-//! Decides when the threads give up the memory of a peak (ADR 0054). The limit of the memory is in [`crate::pressure`].
+//! Decides when the threads free the spare memory left by a load peak (ADR 0054). The memory limit is in
+//! [`crate::pressure`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,64 +9,69 @@ use platform::host;
 use tokio::time::{Instant, sleep};
 
 use crate::control::message::{ControlHandle, ControlMessage};
-use crate::pressure::Gauge;
-use crate::shard::message::Pools;
+use crate::pressure::MemoryGauge;
+use crate::shard::message::BufferPoolPolicy;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(200);
-/// A quiet node takes at most this CPU time between two samples.
+/// Maximum CPU time between two samples for the node to count as idle.
 const QUIET_CPU: Duration = Duration::from_millis(10);
-/// The data of a node at rest changes by at most so many bytes between two samples.
+/// Maximum change of resident memory between two samples for the node to count as stable.
 const DRIFT_BYTES: u64 = 32 << 10;
-/// A load changes the data by more than these bytes, and by more than one part in so many.
+/// A change of resident memory counts as a load peak if it exceeds both this many bytes and 1/`LOAD_PARTS` of the size.
 const LOAD_BYTES: u64 = 512 << 10;
 const LOAD_PARTS: u64 = 32;
 
 /// The resident data of the process, and its CPU time so far.
 #[derive(Clone, Copy)]
-struct Sample {
+struct UsageSample {
     bytes: u64,
     cpu: Duration,
 }
 
-impl Sample {
-    async fn next() -> Sample {
+impl UsageSample {
+    async fn next() -> UsageSample {
         sleep(SAMPLE_EVERY).await;
-        Sample { bytes: host::resident().data, cpu: host::process_time() }
+        UsageSample { bytes: host::resident_memory().data, cpu: host::process_cpu_time() }
     }
 
-    fn is_quiet_since(self, last: Sample) -> bool {
+    fn is_quiet_since(self, last: UsageSample) -> bool {
         self.cpu.saturating_sub(last.cpu) <= QUIET_CPU
     }
 
-    /// Returns whether the node has come to rest with another size than at its last `rest`.
-    fn ends_load(self, last: Sample, rest: Sample) -> bool {
+    /// Returns whether the node has become idle with a memory size that differs from its previous idle sample `rest`.
+    fn is_end_of_load_peak(self, last: UsageSample, rest: UsageSample) -> bool {
         self.is_quiet_since(last)
             && self.bytes.abs_diff(last.bytes) <= DRIFT_BYTES
             && self.bytes.abs_diff(rest.bytes) > LOAD_BYTES.max(rest.bytes / LOAD_PARTS)
     }
 }
 
-/// Lets the threads shrink after each load. They also do so at an interval, because clients that leave need not change the size at all.
-pub async fn run(gauge: Arc<Gauge>, control: ControlHandle) {
+/// Tells the threads to free spare memory after each load peak, and also periodically: leaving clients may not change the
+/// size.
+pub async fn run(gauge: Arc<MemoryGauge>, control: ControlHandle) {
     let shrink = |pools| {
         control.sender.send(ControlMessage::Shrink(pools));
         Instant::now()
     };
-    let mut shrunk_at = shrink(Pools::Free);
-    let mut rest = Sample::next().await;
+    let mut shrunk_at = shrink(BufferPoolPolicy::Free);
+    let mut rest = UsageSample::next().await;
     let mut sample = rest;
     loop {
-        let last = std::mem::replace(&mut sample, Sample::next().await);
-        if sample.ends_load(last, rest) {
-            shrunk_at = shrink(Pools::Free);
-            rest = Sample::next().await;
-            // Near the limit, code that leaves and returns would move the node between the steps of the pressure.
+        let last = std::mem::replace(&mut sample, UsageSample::next().await);
+        if sample.is_end_of_load_peak(last, rest) {
+            shrunk_at = shrink(BufferPoolPolicy::Free);
+            rest = UsageSample::next().await;
+            // Keep the code pages near the limit: paging them out and in again would make the pressure level oscillate.
             if !gauge.is_near_limit() {
-                host::release_code();
+                host::release_code_pages();
             }
             sample = rest;
         } else if shrunk_at.elapsed() >= RELEASE_EVERY {
-            shrunk_at = shrink(if sample.is_quiet_since(last) { Pools::Free } else { Pools::Keep });
+            shrunk_at = shrink(if sample.is_quiet_since(last) {
+                BufferPoolPolicy::Free
+            } else {
+                BufferPoolPolicy::Keep
+            });
         }
     }
 }
@@ -76,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_load_has_ended_when_a_quiet_node_keeps_a_new_size() {
-        let sample = |kib: u64, ms| Sample { bytes: kib << 10, cpu: Duration::from_millis(ms) };
+        let sample = |kib: u64, ms| UsageSample { bytes: kib << 10, cpu: Duration::from_millis(ms) };
         // KiB at the last rest, at the last sample and now; CPU time since that sample.
         let cases = [
             (8_000, 14_000, 14_004, 10, true),
@@ -88,7 +94,7 @@ mod tests {
         ];
         for (rest, last, now, ms, expected) in cases {
             assert_eq!(
-                sample(now, ms).ends_load(sample(last, 0), sample(rest, 0)),
+                sample(now, ms).is_end_of_load_peak(sample(last, 0), sample(rest, 0)),
                 expected,
                 "{rest} {last} {now} {ms}"
             );

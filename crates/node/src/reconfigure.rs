@@ -1,6 +1,6 @@
 //! Applies new settings to a running node in two steps (ADR 0048). The first may fail and changes nothing; the second cannot fail.
 //!
-//! Features are not named here. They read [`Node::settings`] when they need a value, or run under [`Node::follow`].
+//! This file does not know individual features. They read [`Node::settings`], or run under [`Node::run_with_settings`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::listeners::change::ListenerChange;
 use crate::settings::broker_settings;
 use crate::shard::message::ShardCommand;
 
-/// New settings with their sockets and files. Dropping them is a dry run. Other changes of the listeners wait until then.
+/// New settings with their sockets and files, not applied yet. Dropping this is a dry run. It blocks other listener changes.
 pub struct PreparedSettings {
     node: Arc<Node>,
     before: Arc<Settings>,
@@ -28,7 +28,7 @@ impl Node {
     /// setting that needs a restart.
     ///
     /// # Errors
-    /// A message for each fault.
+    /// Returns a message for each setting that cannot be applied.
     pub async fn prepare_settings(
         self: &Arc<Self>,
         after: Arc<Settings>,
@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Runs a task with a part of the settings, and replaces it by a new one whenever that part changes. Never returns.
-    pub async fn follow<T: Clone + PartialEq, F: Future<Output = ()>>(
+    pub async fn run_with_settings<T: Clone + PartialEq, F: Future<Output = ()>>(
         self: Arc<Self>,
         part: impl Fn(&Settings) -> T,
         task: impl Fn(T) -> F,
@@ -81,15 +81,15 @@ impl Node {
 }
 
 impl PreparedSettings {
-    /// Puts the settings in force, and returns when all clients have them. Subscriptions are not checked against the ACL again, as
-    /// the caller may have new rules too.
+    /// Applies the settings, and returns when all clients have them. Subscriptions are not checked against the ACL again
+    /// here, because the caller may have new ACL rules too.
     pub async fn commit(self) {
         let PreparedSettings { node, before, after, listeners, log } = self;
         node.replace_settings(after.clone());
         if let Some(log) = log {
             log.commit();
         }
-        // Otherwise a level from `log set-level` stays.
+        // Set the level only if its setting has changed, so that a level from `log set-level` is kept.
         if before.log.level != after.log.level {
             platform::log::set_level(after.log.level);
         }
@@ -108,14 +108,14 @@ impl PreparedSettings {
         if let Some(listeners) = listeners {
             listeners.commit(&node.control).await;
         }
-        if outdates_verdicts(&before, &after) {
+        if invalidates_acl_cache(&before, &after) {
             node.ask_all(ShardCommand::RenewSources).await;
         }
     }
 }
 
-/// Returns true if cached verdicts of the ACL may be wrong after a change.
-fn outdates_verdicts(before: &Settings, after: &Settings) -> bool {
+/// Returns true if the change of settings may make cached ACL results wrong.
+fn invalidates_acl_cache(before: &Settings, after: &Settings) -> bool {
     let acl = |zone: &Zone| (zone.enable_acl, zone.acl_nomatch, zone.acl_sources.clone());
     let by_name = before.zones.values().filter_map(|old| Some((old, after.zones.get(&old.name)?)));
     let by_listener = before.all_listeners().filter_map(|old| {

@@ -1,5 +1,5 @@
-//! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it
-//! (`shard/worker/replicating.rs`), and lends it to a thread of its own for long turns.
+//! The node's replica of the Raft-replicated sessions (ADR 0021), with its journal. Shard 0 drives the replica
+//! (`shard/worker/replicating.rs`), and moves it to a separate thread for long processing steps.
 
 pub mod hand_over;
 mod imports;
@@ -13,104 +13,112 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::replicated::{
-    Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions,
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, Replica, ReplicaOutput, RequestBatch,
+    Sessions,
 };
 use cluster::NodeId;
 use config::{SessionDurability, Settings, Zones};
 use consensus::{
-    Bytes, Capacity, Effect, Event, Fork, NodeKey, Now, Rack, Recovery, Setup, Standing, Uptime,
+    Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Rack, Recovery, Setup, Uptime,
 };
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
-pub use journal::{Job, Journal, back_up};
-pub use message::{Other, ReplicaMessage, Routes, Tell, View};
-pub use status::Alarms;
-pub use thread::{ReplicaThread, Turn};
+pub use journal::{Journal, JournalJob, back_up};
+pub use message::{ClusterView, OtherNode, ReplicaMessage, ReplicaSender, Routes};
+pub use status::ReplicaAlarmState;
+pub use thread::{ReplicaThread, ReplicaTurn};
 
-use crate::pressure::Gauge;
+use crate::pressure::MemoryGauge;
 use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
-/// See [`Setup::log_bytes`].
+/// Bytes of Raft log entries after which a checkpoint is written. See [`Setup::log_bytes`].
 const LOG_BYTES: u64 = 32 << 20;
-/// Queues that share their memory may count as so many times the free memory. A checkpoint needs about a tenth of what they count.
+/// Queues share message memory, so their counted size may be this multiple of the free memory. A checkpoint needs about a
+/// tenth of that size.
 const BACKLOG_PER_FREE: u64 = 6;
-/// See [`Capacity::memory_reserve`]: half of the way from a shortage to the refusal of all messages.
+/// Memory reserve in percent of the limit ([`Capacity::memory_reserve`]): half the range from a shortage to refusing all
+/// messages.
 const RESERVE_PERCENT: u64 = 5;
 
 /// True if some zone replicates its sessions.
-pub fn is_wanted(settings: &Settings) -> bool {
+pub fn is_replication_enabled(settings: &Settings) -> bool {
     settings.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum)
 }
 
-/// Asks the replica until it says yes, or the node ends.
-pub async fn until(shards: &[ShardHandle], query: impl Fn(Reply<bool>) -> ReplicaMessage) {
-    while ask(shards, &query).await == Some(false) {
+/// Repeats a query to the replica until it answers true or the node stops.
+pub async fn poll_replica_until_true(shards: &[ShardHandle], query: impl Fn(Reply<bool>) -> ReplicaMessage) {
+    while ask_replica(shards, &query).await == Some(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// `None` if the node ends.
-pub async fn ask<T>(shards: &[ShardHandle], query: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+/// Sends a query to the replica and waits for the answer. Returns `None` if the node stops.
+pub async fn ask_replica<T>(
+    shards: &[ShardHandle],
+    query: impl FnOnce(Reply<T>) -> ReplicaMessage,
+) -> Option<T> {
     let (reply, answer) = oneshot::channel();
     shards[0].sender.send(ShardMessage::Replica(query(reply)));
     answer.await.ok()
 }
 
-/// A replica, or what it will be made of when the node knows its identity.
-pub struct Host {
+/// Owns the session replica and its journal. Until the node knows its identity, it holds the data to create the replica
+/// from.
+pub struct ReplicaHost {
     pub journal: Journal,
-    pub running: Option<(Replica, View)>,
-    /// Until then: the contents of the journal, and batches.
+    pub running: Option<(Replica, ClusterView)>,
+    /// The state recovered from the journal, kept until the replica starts. `early` holds the batches submitted before then.
     recovery: Option<Recovery<Sessions>>,
-    early: Vec<Batch>,
+    early: Vec<RequestBatch>,
     is_wanted: bool,
     voters: usize,
     rack: Option<Rack>,
     alone_after: Option<Duration>,
     move_rate: Option<u64>,
     zones: Zones,
-    /// See [`Capacity::holds_old_state`].
+    /// True while a replaced session state is still in memory. See [`Capacity::holds_old_state`].
     pub holds_old_state: bool,
-    /// Waiting for the proposals of an import.
+    /// Callers that wait until their import proposals are applied.
     pub importers: VecDeque<Reply<Option<()>>>,
-    pub import: Option<message::Progress>,
-    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a Raft log, or if an
-    /// operator has said that there is none.
+    pub import: Option<message::ImportCounts>,
+    /// Tells whether an existing cluster may be unreachable. `None` without automatic discovery, if this node serves without
+    /// a Raft log, or if an operator has confirmed that no cluster exists.
     discovery: Option<Arc<DiscoveryHandle>>,
-    copy_queries: Queries<CopyAnswer>,
-    buffer_queries: Queries<BufferAnswer>,
-    /// The time of the next turn.
+    copy_queries: PendingQueries<DelayedCopyAnswer>,
+    buffer_queries: PendingQueries<BufferAnswer>,
+    /// The time at which the replica has to run next.
     pub wake_at: Option<u64>,
-    pub alarms: Alarms,
+    pub alarms: ReplicaAlarmState,
 }
 
-impl Host {
+impl ReplicaHost {
     pub fn new(
         journal: Journal,
         recovery: Recovery<Sessions>,
         all: &Settings,
         discovery: Arc<DiscoveryHandle>,
-    ) -> Host {
-        Host {
+    ) -> ReplicaHost {
+        ReplicaHost {
             journal,
             running: None,
             recovery: Some(recovery),
             early: Vec::new(),
-            is_wanted: is_wanted(all),
-            discovery: (all.cluster.discovery.is_automatic() && is_wanted(all)).then_some(discovery),
+            is_wanted: is_replication_enabled(all),
+            discovery: (all.cluster.discovery.is_automatic() && is_replication_enabled(all))
+                .then_some(discovery),
             voters: all.broker.session_replicas,
-            rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::named),
+            rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::from_name),
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             zones: all.zones.clone(),
             holds_old_state: false,
             importers: VecDeque::new(),
-            copy_queries: Queries(BTreeMap::new()),
-            buffer_queries: Queries(BTreeMap::new()),
+            copy_queries: PendingQueries(BTreeMap::new()),
+            buffer_queries: PendingQueries(BTreeMap::new()),
             import: None,
             wake_at: None,
-            alarms: Alarms::default(),
+            alarms: ReplicaAlarmState::default(),
         }
     }
 
@@ -118,37 +126,37 @@ impl Host {
         self.running.as_ref().map(|(replica, _)| replica)
     }
 
-    /// See [`Replica::routes`]. This node stands in for those that do not run.
+    /// Returns the routes of [`Replica::routes`] with node names. A node that is not running is replaced by this node.
     pub fn routes(&self) -> Option<Routes> {
         let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
         Some(Box::new(routes.map(move |(filter, node)| {
             let other =
-                view.others.iter().find(|other| other.key == node && other.standing == Standing::Running);
+                view.others.iter().find(|other| other.key == node && other.standing == MemberState::Running);
             (filter, other.map_or(&view.name, |other| &other.name).clone())
         })))
     }
 
-    /// An import pauses before it costs the capacity that publishers need.
+    /// Returns whether an import may continue. It pauses before it uses up the capacity that publishers need.
     pub fn may_import(&self) -> bool {
         let Capacity { disk_free, disk_reserve, .. } = self.journal.state().capacity;
         disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
     }
 
-    /// For an input. A turn follows.
+    /// Returns the replica so that the caller can give it an input, and schedules the replica to run.
     pub fn replica_mut(&mut self) -> Option<&mut Replica> {
         let (replica, _) = self.running.as_mut()?;
         self.wake_at = Some(0);
         Some(replica)
     }
 
-    pub fn submit(&mut self, batch: Batch, now: Now) {
+    pub fn submit(&mut self, batch: RequestBatch, now: Now) {
         match self.replica_mut() {
             Some(replica) => replica.submit(batch, now),
             None => self.early.push(batch),
         }
     }
 
-    pub fn query_copies(&mut self, query: CopyQuery, reply: Reply<CopyAnswer>, now: Now) {
+    pub fn query_copies(&mut self, query: DelayedCopyQuery, reply: Reply<DelayedCopyAnswer>, now: Now) {
         if let Some((replica, _)) = &mut self.running {
             replica.query_copies(self.copy_queries.add(reply), query, now);
             self.wake_at = Some(0);
@@ -167,11 +175,11 @@ impl Host {
         self.replica_mut().into_iter().for_each(|replica| replica.set_zones(zones));
     }
 
-    /// Gives the replica the frames of other nodes, and its turn.
-    pub fn turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: Now) -> Output {
-        let Some((replica, _)) = &mut self.running else { return Output::default() };
+    /// Passes the frames from other nodes to the replica, lets it do its pending work, and returns its output.
+    pub fn run_turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: Now) -> ReplicaOutput {
+        let Some((replica, _)) = &mut self.running else { return ReplicaOutput::default() };
         for (from, frame) in frames {
-            replica.receive(NodeKey::of(from.0), &frame, now);
+            replica.receive(NodeKey::from_uuid(from.0), &frame, now);
         }
         let output = replica.turn(now);
         self.wake_at = replica.wake_at(now);
@@ -182,11 +190,11 @@ impl Host {
         output
     }
 
-    pub fn set_view(&mut self, view: View, now: Now) {
+    pub fn set_cluster_view(&mut self, view: ClusterView, now: Now) {
         let start = |recovery| {
             let (seed, is_wanted, voters) =
                 (u64::from_ne_bytes(platform::random::bytes()), self.is_wanted, self.voters);
-            let uptime = crate::downtime::uptime();
+            let uptime = crate::downtime::host_uptime();
             let setup = Setup {
                 uptime: Uptime { ms: uptime.ms.saturating_sub(now.at), ..uptime },
                 node: view.own,
@@ -214,38 +222,40 @@ impl Host {
         (self.running, self.wake_at) = (Some((replica, view)), Some(0));
     }
 
-    /// Tells the replica what has changed around it. A turn follows.
-    pub fn look_around(&mut self, memory: &Gauge) {
+    /// Tells the replica the current memory and disk capacity, and whether it may create a new Raft log. The replica runs
+    /// next.
+    pub fn update_capacity(&mut self, memory: &MemoryGauge) {
         let Some((replica, _)) = &mut self.running else { return };
         let (disk, short) = (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
         replica.set_capacity(Capacity {
-            backlog_max: short.or(Some(memory.free().saturating_mul(BACKLOG_PER_FREE))),
+            backlog_max: short.or(Some(memory.bytes_until_refusal().saturating_mul(BACKLOG_PER_FREE))),
             holds_old_state: self.holds_old_state,
-            memory_free: memory.free(),
+            memory_free: memory.bytes_until_refusal(),
             memory_reserve: memory.limit().unwrap_or(0) / 100 * RESERVE_PERCENT,
             is_writable: disk.error.is_none(),
             ..disk.capacity
         });
-        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
+        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found_cluster()));
     }
 
-    /// A node that has served without a Raft log is in its cluster already.
-    pub fn want(&mut self) {
+    /// Enables session replication at run time. Discovery is not awaited, because a node that has served is already in its
+    /// cluster.
+    pub fn enable_replication(&mut self) {
         (self.is_wanted, self.discovery) = (true, None);
         if let Some(replica) = self.replica_mut() {
-            replica.want();
+            replica.request_replication();
         }
     }
 
-    /// See [`ReplicaMessage::Found`].
-    pub fn found(&mut self, now: Now) -> bool {
+    /// Lets the node create a Raft log although its seeds do not answer. See [`ReplicaMessage::Found`].
+    pub fn force_new_raft_log(&mut self, now: Now) -> bool {
         let metrics = self.replica_mut().and_then(|replica| replica.metrics(now));
         self.discovery.take_if(|_| metrics.is_some_and(|metrics| metrics.group.is_held_back)).is_some()
     }
 
-    /// Ends the replica. The next view begins an empty one.
-    pub fn wipe(&mut self, import: Option<Fork>) -> Output {
-        let Some((replica, _)) = self.running.take() else { return Output::default() };
+    /// Discards the replica. The next cluster view creates an empty replica.
+    pub fn wipe(&mut self, import: Option<Fork>) -> ReplicaOutput {
+        let Some((replica, _)) = self.running.take() else { return ReplicaOutput::default() };
         let (recovery, output) = replica.wipe(import);
         self.importers.clear();
         self.copy_queries.0.clear();
@@ -256,9 +266,9 @@ impl Host {
 }
 
 /// The callers that wait for answers of the replica, by the numbers of their queries.
-struct Queries<T>(BTreeMap<u64, Reply<T>>);
+struct PendingQueries<T>(BTreeMap<u64, Reply<T>>);
 
-impl<T> Queries<T> {
+impl<T> PendingQueries<T> {
     fn add(&mut self, reply: Reply<T>) -> u64 {
         let number = self.0.last_key_value().map_or(0, |(last, _)| last + 1);
         self.0.insert(number, reply);
@@ -268,7 +278,7 @@ impl<T> Queries<T> {
     fn answer(&mut self, answers: Vec<(u64, T)>) {
         for (number, answer) in answers {
             if let Some(reply) = self.0.remove(&number) {
-                crate::shard::message::answer(reply, answer);
+                crate::shard::message::send_reply(reply, answer);
             }
         }
     }

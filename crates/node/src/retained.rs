@@ -5,21 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::Stamp;
-use broker::retained::{Refused, Retained, Search};
-use cluster::replica::{Buckets, Origin};
+use broker::retained::{RetainRefusal, Retained, RetainedSearch};
+use cluster::replica::{BucketDigests, Origin};
 use cluster::{Records, VisitRecords};
 use config::Retainer;
 use mqtt::{Epoch, Message};
 use parking_lot::RwLock;
 use platform::Clock;
-use platform::disk::{Change, Disk, InMemory, RetainedChange, RetainedLog, Write};
+use platform::disk::{Change, Disk, RetainedChange, RetainedInMemory, RetainedLog, Write};
 use store::{ChangeLog, Space, Store, StoreError};
 
-/// The name of the space in the record store, and of the folder of the log.
+/// The name of the key space in the record store, and of the directory of the change log.
 const NAME: &str = "retained";
 
-/// Retained messages in memory and on disk. A change only queues its record: the writer calls [`Disk::commit_retained`] or
-/// [`Disk::when_written`] after its last one.
+/// Retained messages in memory and on disk. A change is only queued for the disk: the caller must call
+/// [`Disk::commit_retained`] or [`Disk::when_written`] after its last change.
 pub struct RetainedStore {
     retained: Retained,
     /// Number of messages, for readers that must not wait for a writer.
@@ -63,11 +63,12 @@ impl RetainedStore {
         });
         this.update_count();
         let this = Arc::new(RwLock::new(this));
-        disk.attach(RetainedLog::new(files, oldest, space, this.clone()));
+        disk.attach_retained_log(RetainedLog::new(files, oldest, space, this.clone()));
         Ok(this)
     }
 
-    /// Applies a record from the disk, unless a later one is there. Returns its stamp. A tombstone has nothing behind the stamp.
+    /// Applies a record from disk, unless a newer one is loaded. Returns its timestamp. A tombstone consists of only a
+    /// timestamp.
     fn restore(&mut self, key: &[u8], value: &[u8]) -> Option<Stamp> {
         let (stamp, body) = value.split_at_checked(16)?;
         let stamp = Stamp::decode(stamp)?;
@@ -86,21 +87,22 @@ impl RetainedStore {
 
     /// Makes space for another tombstone: purges the oldest ones, on disk too.
     fn purge_tombstones(&mut self) {
-        while let Some(topic) = self.retained.one_deletion_too_many() {
+        while let Some(topic) = self.retained.excess_tombstone() {
             Records::purge(self, topic.as_bytes());
         }
     }
 
-    /// Writes a client's message. Returns its stamp, which is later than the present one even if the clock was set back.
-    pub fn write(&mut self, message: &Message) -> Result<Stamp, Refused> {
+    /// Writes a client's message. Returns its timestamp, which is later than the topic's last one even if the clock was set
+    /// back.
+    pub fn write(&mut self, message: &Message) -> Result<Stamp, RetainRefusal> {
         self.purge_tombstones();
         let stamp = self.retained.write(message, self.clock.stamp())?;
         self.write_to_disk(stamp, change_of(message));
         Ok(stamp)
     }
 
-    /// Writes a will, which has its stamp. Returns `None` if a later write of the topic is there.
-    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<Option<Stamp>, Refused> {
+    /// Writes a will with its existing timestamp. Returns `None` if the topic already has a later write.
+    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<Option<Stamp>, RetainRefusal> {
         self.clock.observe(stamp, Clock::epoch());
         self.purge_tombstones();
         let is_written = self.retained.write_at(message, stamp)?;
@@ -112,7 +114,7 @@ impl RetainedStore {
         self.retained.stamp(topic)
     }
 
-    /// Applies a write of another node that has arrived with the message to clients of this node.
+    /// Applies a retained write from another node that arrived together with the message forwarded to local subscribers.
     pub fn apply_forwarded(&mut self, message: &Message, stamp: Stamp) {
         self.clock.observe(stamp, Clock::epoch());
         self.purge_tombstones();
@@ -131,11 +133,11 @@ impl RetainedStore {
         Some(stamp)
     }
 
-    /// Deletes at most `limit` expired messages. Returns their topics and the stamps of the deletions. Each stamp is the lowest
-    /// after that of the message, so that any later write of another node wins.
+    /// Deletes at most `limit` expired messages. Returns their topics and the timestamps of the deletions. Each timestamp is
+    /// the lowest after that of the message, so that any later write of another node wins.
     pub fn expire(&mut self, epoch: Epoch, limit: usize) -> Vec<(String, Stamp)> {
         let node = self.clock.stamp().node;
-        let expired = self.retained.expired(epoch.0, limit).into_iter().map(|topic| {
+        let expired = self.retained.expired_topics(epoch.0, limit).into_iter().map(|topic| {
             let stamp = Stamp { time: 0, node }.after(self.retained.stamp(&topic).unwrap_or_default());
             (topic, stamp)
         });
@@ -148,13 +150,13 @@ impl RetainedStore {
         expired
     }
 
-    /// See [`Retained::matches`].
-    pub fn matches(&self, search: &mut Search<'_>, epoch: Epoch, into: &mut Vec<Message>) -> bool {
+    /// Collects the retained messages that match a search. See [`Retained::matches`].
+    pub fn matches(&self, search: &mut RetainedSearch<'_>, epoch: Epoch, into: &mut Vec<Message>) -> bool {
         self.retained.matches(search, epoch.0, into)
     }
 
     /// Returns the number of messages as a value that can be read without a lock on this store.
-    pub fn count(&self) -> Arc<AtomicU64> {
+    pub fn shared_counter(&self) -> Arc<AtomicU64> {
         self.count.clone()
     }
 
@@ -177,9 +179,9 @@ impl RetainedStore {
         self.retained.iter().any(|(message, _)| !message.view().topic.starts_with("$SYS/"))
     }
 
-    /// Returns up to `limit` messages behind a topic, in the order of topics.
-    pub fn after(&self, topic: Option<&str>, limit: usize) -> Vec<Message> {
-        self.retained.after(topic).take(limit).map(|(message, _)| message.clone()).collect()
+    /// Returns up to `limit` messages whose topics sort after `topic`, in topic order.
+    pub fn messages_after(&self, topic: Option<&str>, limit: usize) -> Vec<Message> {
+        self.retained.iter_after(topic).take(limit).map(|(message, _)| message.clone()).collect()
     }
 
     /// Returns the topics that have a message, in order, without the first `skip`.
@@ -203,13 +205,14 @@ impl RetainedStore {
         self.update_count();
     }
 
-    /// Writes a change that was made in memory before.
+    /// Queues a change for the disk that was already applied in memory.
     fn write_to_disk(&self, stamp: Stamp, change: RetainedChange) {
         self.update_count();
         self.disk.queue_retained(stamp, change);
     }
 
-    /// Removes a record from the record store. A tombstone that is still in the log returns after a crash, and is purged again.
+    /// Removes a record from the store. A tombstone that is still in the change log reappears after a crash and is purged
+    /// again.
     fn remove_record(&self, key: &[u8]) {
         let change = Change::Remove { key: key.into() };
         self.disk.write(Write { space: self.space.clone(), change, done: None });
@@ -223,7 +226,7 @@ fn change_of(message: &Message) -> RetainedChange {
     }
 }
 
-impl InMemory for RetainedStore {
+impl RetainedInMemory for RetainedStore {
     fn bytes(&self) -> usize {
         self.retained.bytes()
     }
@@ -259,7 +262,7 @@ impl Records for RetainedStore {
         self.remove_record(key);
     }
 
-    fn buckets(&self) -> &Buckets {
+    fn buckets(&self) -> &BucketDigests {
         self.retained.buckets()
     }
 }

@@ -1,4 +1,4 @@
-//! Reports of a node about itself. The REST API shows them as they are, and nodes exchange them as JSON.
+//! Status reports of a node. The REST API returns them unchanged, and nodes exchange them as JSON.
 
 use std::collections::BTreeMap;
 

@@ -9,39 +9,39 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use broker::access::{Operation, Subject};
-use broker::{DropReason, Event, EventKind, NextHop, Profile, Scope, Selector};
+use broker::access::{AclSubject, Operation};
+use broker::{DropReason, Event, EventKind, NextHop, Profile, Selector, SelectorScope};
 use mqtt::packet::AckKind;
 use mqtt::{Epoch, MessageRef};
 use node::Observer;
 use parking_lot::Mutex;
 use siphasher::sip128::{Hasher128, SipHasher13};
 
-/// Most messages that are kept. The oldest go first.
+/// Maximum number of messages that a trace keeps. The oldest are removed first.
 pub const MESSAGES_MAX: usize = 1_000;
-/// Most steps of all messages.
+/// Maximum number of steps that a trace keeps for all messages together.
 const STEPS_MAX: usize = 20_000;
-/// Most steps of one message that a shard reports.
+/// Maximum number of steps that a shard reports for one message.
 const STEPS_OF_MESSAGE_MAX: u32 = 100;
-/// Steps that wait for the collecting thread. Further ones are lost, and counted.
+/// Maximum number of steps that wait for the collecting thread. Further steps are lost, and counted.
 const WAITING_MAX: usize = 10_000;
-/// Bytes of a payload that count for the identity of a message.
+/// The number of payload bytes that are hashed into the id of a traced message.
 const PAYLOAD_BYTES_MAX: usize = 1_024;
-/// Longest topic or client id that is kept.
+/// Maximum length in bytes of a topic or client id in a trace. Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 512;
 /// Text of the step in which another node has sent the message. The name of that node follows.
 pub(crate) const CAME_FROM: &str = "it came from ";
 
-/// The messages that a node has seen.
+/// The traced messages that a node has seen, with their steps.
 #[derive(Debug, Default)]
 pub struct MessageTrace {
-    collected: Mutex<Collected>,
+    collected: Mutex<CollectedMessages>,
     lost: Arc<AtomicU64>,
 }
 
 #[derive(Debug, Default)]
-struct Collected {
-    /// By the order of their first steps.
+struct CollectedMessages {
+    /// The messages, keyed by the order in which their first steps arrived.
     messages: BTreeMap<u64, ReportedMessage>,
     order: HashMap<u128, u64>,
     next: u64,
@@ -51,12 +51,12 @@ struct Collected {
 #[derive(Debug, Clone)]
 pub struct ReportedMessage {
     pub id: u128,
-    pub facts: Facts,
+    pub facts: MessageSummary,
     pub steps: Vec<ReportedStep>,
 }
 
 #[derive(Debug, Clone)]
-pub struct Facts {
+pub struct MessageSummary {
     pub topic: String,
     pub publisher: String,
     pub qos: u8,
@@ -71,22 +71,22 @@ pub struct ReportedStep {
     pub at: u64,
     pub word: &'static str,
     pub client: Option<String>,
-    /// A sentence. `{}` stands for the name of `peer`.
+    /// The step described in a sentence. `{}` stands for the name of `peer`.
     pub text: String,
     /// The key of another node, see [`node::control::node_key`].
     pub peer: Option<u64>,
 }
 
 #[derive(Debug)]
-struct Report {
+struct StepReport {
     id: u128,
-    /// With the first step that a shard reports of a message.
-    facts: Option<Facts>,
+    /// The summary of the message. It is sent only with the first step that a shard reports for the message.
+    facts: Option<MessageSummary>,
     step: ReportedStep,
 }
 
 impl MessageTrace {
-    fn collect(&self, reports: &Receiver<Report>) {
+    fn collect(&self, reports: &Receiver<StepReport>) {
         while let Ok(first) = reports.recv() {
             let mut collected = self.collected.lock();
             collected.add(first);
@@ -100,13 +100,13 @@ impl MessageTrace {
     }
 
     /// Returns the number of steps that came faster than they could be collected.
-    pub fn lost(&self) -> u64 {
+    pub fn lost_steps(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }
 }
 
-impl Collected {
-    fn add(&mut self, Report { id, facts, step }: Report) {
+impl CollectedMessages {
+    fn add(&mut self, StepReport { id, facts, step }: StepReport) {
         let order = match (self.order.get(&id), facts) {
             (Some(order), _) => *order,
             (None, Some(facts)) => {
@@ -131,18 +131,18 @@ impl Collected {
 }
 
 /// Names the ACL rule that decides about an operation of a client on a topic.
-pub type DecidingRule = Arc<dyn Fn(&Subject<'_>, Operation, &str) -> String + Send + Sync>;
+pub type DecidingRule = Arc<dyn Fn(&AclSubject<'_>, Operation, &str) -> String + Send + Sync>;
 
-/// Reports the steps in one shard.
+/// The observer that reports the steps of traced messages in one shard.
 #[derive(Clone)]
 pub struct MessageTracer {
-    scope: Scope,
-    /// The end, in milliseconds since 1970.
+    scope: SelectorScope,
+    /// The time at which the trace ends, in milliseconds since 1970.
     until: u64,
     rule: DecidingRule,
-    reports: SyncSender<Report>,
+    reports: SyncSender<StepReport>,
     lost: Arc<AtomicU64>,
-    /// The message of the last steps, and their number.
+    /// The id of the message that was traced last, and the number of steps reported for it.
     current: (u128, u32),
 }
 
@@ -168,28 +168,30 @@ impl Observer for MessageTracer {
         true
     }
 
-    fn event(&mut self, event: &Event<'_>, _: Epoch) {
-        let Some(message) = event.about().1.filter(|_| now_us() / 1_000 < self.until) else { return };
-        let id = identity(message);
+    fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
+        let Some(message) = event.client_and_message().1.filter(|_| now_us() / 1_000 < self.until) else {
+            return;
+        };
+        let id = message_trace_id(message);
         let mut count = if self.current.0 == id { self.current.1 } else { 0 };
         if count > STEPS_OF_MESSAGE_MAX {
             return;
         }
         for mut step in
-            self.steps(event, message).into_iter().take((STEPS_OF_MESSAGE_MAX + 1 - count) as usize)
+            self.steps_for_event(event, message).into_iter().take((STEPS_OF_MESSAGE_MAX + 1 - count) as usize)
         {
             if count == STEPS_OF_MESSAGE_MAX {
                 step.text = "further steps in this part of the node are left out".to_owned();
             }
-            let facts = (count == 0).then(|| Facts {
-                topic: cut(message.topic).to_owned(),
-                publisher: publisher(message).unwrap_or_default().to_owned(),
+            let facts = (count == 0).then(|| MessageSummary {
+                topic: truncate_text(message.topic).to_owned(),
+                publisher: publisher_client_id(message).unwrap_or_default().to_owned(),
                 qos: message.qos as u8,
                 size: message.payload.len(),
                 created: message.created.0,
             });
             count += 1;
-            if self.reports.try_send(Report { id, facts, step }).is_err() {
+            if self.reports.try_send(StepReport { id, facts, step }).is_err() {
                 self.lost.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -200,7 +202,7 @@ impl Observer for MessageTracer {
 impl MessageTracer {
     /// Begins to collect steps. The thread ends when the last copy of the tracer is dropped.
     pub fn start(
-        scope: Scope,
+        scope: SelectorScope,
         until: u64,
         rule: DecidingRule,
     ) -> io::Result<(MessageTracer, Arc<MessageTrace>)> {
@@ -213,15 +215,20 @@ impl MessageTracer {
         Ok((MessageTracer { scope, until, rule, reports, lost: trace.lost.clone(), current: (0, 0) }, trace))
     }
 
-    /// The steps of an event. The first event of a message also tells who has published it, and by which rule.
-    fn steps(&self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
-        let publisher = publisher(message);
-        let received =
-            || step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")));
+    /// The trace steps for an event. The first event of a message also names its publisher, and the ACL rule that decided.
+    fn steps_for_event(&self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
+        let publisher = publisher_client_id(message);
+        let received = || {
+            new_step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")))
+        };
         let verdict = |word, client: Profile<'_>| {
             let operation = Operation::Publish { qos: message.qos, retain: message.retain };
             let rule = |who| format!("{word}: {}", (self.rule)(&who, operation, message.topic));
-            step(word, publisher, client.subject().map_or("its zone has no access control".to_owned(), rule))
+            new_step(
+                word,
+                publisher,
+                client.subject().map_or("its zone has no access control".to_owned(), rule),
+            )
         };
         let mut steps = match *event {
             Event::Published { client: Some(client), .. } => vec![received(), verdict("allowed", client)],
@@ -233,41 +240,43 @@ impl MessageTracer {
             | Event::Dropped { reason: DropReason::MemoryShort | DropReason::Quota, .. } => vec![received()],
             _ => Vec::new(),
         };
-        steps.extend(describe(event));
+        steps.extend(describe_event(event));
         steps
     }
 }
 
-fn describe(event: &Event<'_>) -> Option<ReportedStep> {
-    let client = event.about().0.map(|client| cut(client.client_id));
+fn describe_event(event: &Event<'_>) -> Option<ReportedStep> {
+    let client = event.client_and_message().0.map(|client| truncate_text(client.client_id));
     let name = client.unwrap_or_default();
-    let of_peer = |word, key, text: &str| ReportedStep { peer: Some(key), ..step(word, None, text) };
+    let of_peer = |word, key, text: &str| ReportedStep { peer: Some(key), ..new_step(word, None, text) };
     Some(match *event {
         Event::Published { is_retained: true, .. } => {
-            step("retained", None, "it is retained for later subscribers")
+            new_step("retained", None, "it is retained for later subscribers")
         }
-        Event::RuleRan { text, .. } => step("rule", None, cut(text)),
-        Event::Delayed { .. } => step("queued", None, "it waits for the time of its publication"),
+        Event::RuleRan { text, .. } => new_step("rule", None, truncate_text(text)),
+        Event::Delayed { .. } => new_step("queued", None, "it waits for the time of its publication"),
         Event::Arrived { from, .. } => of_peer("received", from, &format!("{CAME_FROM}{{}}")),
-        Event::Matched { filter, targets, .. } => {
-            step("matched", None, format!("{} matches, with {targets} subscribers here", cut(filter)))
-        }
+        Event::Matched { filter, targets, .. } => new_step(
+            "matched",
+            None,
+            format!("{} matches, with {targets} subscribers here", truncate_text(filter)),
+        ),
         Event::Forwarded { to, .. } => match to {
-            NextHop::RaftLog => step("forwarded", None, "it is handed to the replicated sessions"),
+            NextHop::RaftLog => new_step("forwarded", None, "it is handed to the replicated sessions"),
             NextHop::Peer(key) => of_peer("forwarded", key, "it goes to {}"),
             NextHop::AbsentPeer(key) => of_peer("queued", key, "it waits for {}, which is out of reach"),
         },
-        Event::Queued { .. } => step("queued", client, format!("it waits until {name} can take it")),
+        Event::Queued { .. } => new_step("queued", client, format!("it waits until {name} can take it")),
         Event::Delivered { sent, .. } => {
             let again = if sent.is_dup { " again" } else { "" };
-            step("delivered", client, format!("it was sent{again} to {name} with QoS {}", sent.qos))
+            new_step("delivered", client, format!("it was sent{again} to {name} with QoS {}", sent.qos))
         }
         Event::Acknowledged { ack, .. } if ack.reason.is_error() => {
-            step("acknowledged", client, format!("{name} has refused it: {}", ack.reason.name()))
+            new_step("acknowledged", client, format!("{name} has refused it: {}", ack.reason.name()))
         }
         Event::Acknowledged { ack, .. } => {
             let packet = if ack.kind == AckKind::Puback { "PUBACK" } else { "PUBREC" };
-            step("acknowledged", client, format!("{name} has received it ({packet})"))
+            new_step("acknowledged", client, format!("{name} has received it ({packet})"))
         }
         Event::Dropped { reason, peer, message, .. } => {
             ReportedStep { peer, ..describe_drop(reason, name, peer, message?)? }
@@ -282,12 +291,12 @@ fn describe_drop(
     peer: Option<u64>,
     message: &MessageRef<'_>,
 ) -> Option<ReportedStep> {
-    let missed = |why| step("dropped", Some(client), format!("{client} does not get it: {why}"));
-    let refused = |why| step("dropped", None, format!("nobody gets it: {why}"));
+    let missed = |why| new_step("dropped", Some(client), format!("{client} does not get it: {why}"));
+    let refused = |why| new_step("dropped", None, format!("nobody gets it: {why}"));
     Some(match reason {
-        DropReason::NoSubscribers => step("no_subscribers", None, "no client subscribes to its topic"),
+        DropReason::NoSubscribers => new_step("no_subscribers", None, "no client subscribes to its topic"),
         DropReason::Expired => {
-            step("expired", Some(client), format!("it expired before {client} could take it"))
+            new_step("expired", Some(client), format!("it expired before {client} could take it"))
         }
         DropReason::NoLocal => missed("its subscription leaves out own messages"),
         DropReason::SlowReader => missed("it reads too slowly for messages of QoS 0"),
@@ -301,23 +310,24 @@ fn describe_drop(
         }
         DropReason::LaneFull => {
             let to = if peer.is_some() { "{}" } else { "another thread of this node" };
-            step("dropped", None, format!("{to} does not get it: too many messages wait for it"))
+            new_step("dropped", None, format!("{to} does not get it: too many messages wait for it"))
         }
         _ => return None,
     })
 }
 
-fn step(word: &'static str, client: Option<&str>, text: impl Into<String>) -> ReportedStep {
+fn new_step(word: &'static str, client: Option<&str>, text: impl Into<String>) -> ReportedStep {
     ReportedStep { at: now_us(), word, client: client.map(str::to_owned), text: text.into(), peer: None }
 }
 
-/// `None`: the node itself.
-fn publisher<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
-    str::from_utf8(message.publisher_id()).ok().filter(|id| !id.is_empty()).map(cut)
+/// Returns the client id of a message's publisher; `None` if the node itself has published it.
+fn publisher_client_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
+    str::from_utf8(message.publisher_id()).ok().filter(|id| !id.is_empty()).map(truncate_text)
 }
 
-/// Returns the number of a message, the same on every node: its encoding does not change on the way (ADR 0003).
-fn identity(message: &MessageRef<'_>) -> u128 {
+/// Returns the trace id of a message. It is the same on every node, because forwarding does not change the encoding (ADR
+/// 0003).
+fn message_trace_id(message: &MessageRef<'_>) -> u128 {
     let mut hasher = SipHasher13::new();
     hasher.write(&message.created.0.to_be_bytes());
     for part in [message.topic.as_bytes(), message.publisher] {
@@ -329,7 +339,7 @@ fn identity(message: &MessageRef<'_>) -> u128 {
     hasher.finish128().as_u128()
 }
 
-fn cut(text: &str) -> &str {
+fn truncate_text(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
@@ -350,7 +360,7 @@ mod tests {
         }
     }
 
-    fn start(scope: Scope, until: u64) -> (MessageTracer, Arc<MessageTrace>) {
+    fn start(scope: SelectorScope, until: u64) -> (MessageTracer, Arc<MessageTrace>) {
         MessageTracer::start(scope, until, Arc::new(|_, _, _| "a rule".into())).unwrap()
     }
 
@@ -369,14 +379,14 @@ mod tests {
 
     #[test]
     fn a_filter_selects_messages_and_a_client_also_selects_those_that_it_gets() {
-        let (mut tracer, by_topic) = start(Scope::Topics(vec!["a/#".into()]), u64::MAX);
+        let (mut tracer, by_topic) = start(SelectorScope::Topics(vec!["a/#".into()]), u64::MAX);
         report(&mut tracer, published(&message("b", "p", 1)));
         report(&mut tracer, published(&message("a/b", "p", 1)));
         report(&mut tracer, published(&message("a/b", "p", 2)));
         report(&mut tracer, Event::Queued { client: client("c"), message: &message("a/b", "p", 1) });
         assert_eq!(collected(&by_topic, 3), [vec!["received"], vec!["received", "queued"]]);
 
-        let (mut tracer, by_client) = start(Scope::Client("c".into()), u64::MAX);
+        let (mut tracer, by_client) = start(SelectorScope::Client("c".into()), u64::MAX);
         report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "p", 1) });
         report(&mut tracer, delivered(&profile("c"), &message("b", "p", 1)));
         report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "c", 1) });
@@ -385,7 +395,7 @@ mod tests {
 
     #[test]
     fn messages_and_steps_are_limited_and_an_ended_one_reports_nothing() {
-        let (mut tracer, trace) = start(Scope::Topics(vec!["#".into()]), u64::MAX);
+        let (mut tracer, trace) = start(SelectorScope::Topics(vec!["#".into()]), u64::MAX);
         let wide = message("wide", "p", 1);
         (0..500).for_each(|_| _ = report(&mut tracer, unwanted(&wide)));
         assert_eq!(collected(&trace, 101)[0].len(), 101);
@@ -393,7 +403,7 @@ mod tests {
             report(&mut tracer, published(&message("a", "p", created)));
         }
         assert_eq!(collected(&trace, MESSAGES_MAX).len(), MESSAGES_MAX);
-        assert_eq!(trace.lost(), 0);
+        assert_eq!(trace.lost_steps(), 0);
         let (reports, waiting) = sync_channel(1);
         report(&mut MessageTracer { until: 1, reports, ..tracer }, published(&wide));
         assert!(waiting.try_recv().is_err());

@@ -13,11 +13,11 @@ use node::shard::message::ShardCommand;
 use parking_lot::Mutex;
 use platform::host::{self, ProcessorTime};
 
-pub use metric::{Kind, Labels, Metric, Values, exposition};
+pub use metric::{Kind, Labels, Metric, Values, prometheus_text};
 pub use snapshot::Snapshot;
 
-/// Returns the present metrics of another feature.
-type Source = Box<dyn Fn() -> Vec<Metric> + Send>;
+/// A function that returns the current metrics of another feature.
+type MetricSource = Box<dyn Fn() -> Vec<Metric> + Send>;
 
 /// The metrics of a node.
 pub struct Metrics {
@@ -26,14 +26,14 @@ pub struct Metrics {
     retained_count: Arc<AtomicU64>,
     /// Highest value of each gauge since the start.
     peaks: Mutex<BTreeMap<&'static str, u64>>,
-    /// The times that the processors had worked at the last snapshot.
+    /// The processor times at the last snapshot, from which the next one computes the CPU usage.
     processor_time: Mutex<ProcessorTime>,
-    sources: Mutex<Vec<Source>>,
+    sources: Mutex<Vec<MetricSource>>,
 }
 
 impl Metrics {
     pub fn new(node: Arc<Node>) -> Metrics {
-        let retained_count = node.shared.retained.read().count();
+        let retained_count = node.shared.retained.read().shared_counter();
         Metrics {
             node,
             retained_count,
@@ -43,7 +43,7 @@ impl Metrics {
         }
     }
 
-    /// Adds the metrics of another feature behind those of the node.
+    /// Adds the metrics of another feature, which are listed after those of the node.
     pub fn add_source(&self, source: impl Fn() -> Vec<Metric> + Send + 'static) {
         self.sources.lock().push(Box::new(source));
     }
@@ -66,15 +66,15 @@ impl Metrics {
 
     /// Gauges of this node with their highest values.
     pub async fn stats(&self) -> BTreeMap<String, u64> {
-        self.numbers(Kind::Stat).await
+        self.values_of_kind(Kind::Stat).await
     }
 
     /// Counters of this node.
     pub async fn counters(&self) -> BTreeMap<String, u64> {
-        self.numbers(Kind::Counter).await
+        self.values_of_kind(Kind::Counter).await
     }
 
-    async fn numbers(&self, kind: Kind) -> BTreeMap<String, u64> {
+    async fn values_of_kind(&self, kind: Kind) -> BTreeMap<String, u64> {
         let of_kind = self.all().await.into_iter().filter(|metric| metric.kind == kind);
         let numbers = of_kind.filter_map(|metric| match metric.values {
             Values::One(value) => Some((metric.name.into_owned(), value as u64)),
@@ -83,7 +83,7 @@ impl Metrics {
         numbers.collect()
     }
 
-    /// Waits for the threads of the node, and takes no lock that they need for messages.
+    /// Takes a snapshot. It waits for answers from the node's threads, but takes no lock that they need for messages.
     async fn collect(&self) -> Snapshot {
         let (node, shared) = (&self.node, &self.node.shared);
         let mut snapshot = Snapshot {
@@ -91,14 +91,14 @@ impl Metrics {
             delayed: shared.delayed.count(),
             memory: (shared.memory.used(), shared.memory.limit().unwrap_or(0)),
             processor_percent: host::processor_percent(&mut self.processor_time.lock()),
-            runnable: host::runnable(),
+            runnable: host::runnable_threads(),
             inbox_bytes: node.shards.iter().map(|shard| shard.sender.bytes_waiting() as u64).sum(),
             host_memory: host::memory_in_use(),
             disk_syncs: shared.disk.sync_times(),
             disk_bytes_waiting: shared.disk.bytes_waiting() as u64,
             is_disk_failing: shared.disk.is_stuck(),
-            back_ends: shared.access_control.back_ends(),
-            problems: node.problems.rows(),
+            back_ends: shared.access_control.back_end_metrics(),
+            problems: node.problems.kinds(),
             drops: node.drops.totals(),
             ..Snapshot::default()
         };

@@ -1,5 +1,5 @@
-//! Sends the metrics and the messages that an operator follows to a receiver of OpenTelemetry: JSON over HTTP, one request at a
-//! time. While the receiver does not answer, nothing piles up: steps stay where they are collected, which has its own limits.
+//! Sends metrics and message traces to an OpenTelemetry receiver: JSON over HTTP, one request at a time. While the receiver
+//! does not answer, nothing piles up here: the steps stay in the message trace, which has its own limits.
 
 mod receiver;
 
@@ -16,30 +16,30 @@ use serde_json::{Value, json};
 use crate::message_trace::{CAME_FROM, now_us};
 use crate::metrics::{Kind, Metric, Metrics, Values};
 use crate::traced_message::{TracedMessage, TracedStep};
-use receiver::{Outcome, Receiver};
+use receiver::{ExportOutcome, OtlpEndpoint};
 
-/// Shortest pause between two requests, also if the settings have a shorter one.
+/// Minimum pause between two requests, even if the settings have a shorter interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// A message is sent when it had no step for so many milliseconds. Later steps follow in another span.
+/// A traced message is exported when it has had no new step for this many milliseconds. Later steps follow in another span.
 const QUIET_MS: f64 = 1_000.0;
-/// Most messages of one request.
+/// Maximum number of traced messages in one request.
 const MESSAGES_MAX: usize = 200;
 
-/// Enums of the protocol. Its JSON has their numbers.
+/// Values of OTLP enums. The JSON encoding uses their numbers.
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;
 const KIND_PRODUCER: u8 = 4;
 const STATUS_ERROR: u8 = 2;
 const CUMULATIVE: u8 = 2;
 
-/// Sends for as long as it is polled. The first failure after a success is logged.
+/// Exports metrics and traces until the future is dropped. The first failure after a success is logged.
 pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<TracedMessage>) {
-    let started = nanos(now_us());
-    let sending = |settings| send(settings, &node, &source, &traced, &started);
-    node.clone().follow(|settings| settings.opentelemetry.clone(), sending).await;
+    let started = format_nanos(now_us());
+    let sending = |settings| export_with_settings(settings, &node, &source, &traced, &started);
+    node.clone().run_with_settings(|settings| settings.opentelemetry.clone(), sending).await;
 }
 
-async fn send(
+async fn export_with_settings(
     settings: Option<OpenTelemetry>,
     node: &Node,
     source: &Metrics,
@@ -52,7 +52,7 @@ async fn send(
         Err(why) => return tracing::error!(why, "nothing can be sent to the receiver of OpenTelemetry"),
     };
     let [mut for_metrics, mut for_traces] =
-        ["/v1/metrics", "/v1/traces"].map(|path| Receiver::new(&client, &settings, path));
+        ["/v1/metrics", "/v1/traces"].map(|path| OtlpEndpoint::new(&client, &settings, path));
     let mut sent = HashMap::new();
     let mut timer = tokio::time::interval(settings.interval.max(INTERVAL_MIN));
     timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -65,7 +65,7 @@ async fn send(
         ]});
         let scope = json!({"name": "flockmq", "version": VERSION});
         if settings.metrics && !for_metrics.is_paused() {
-            let metrics = metrics(&source.all().await, started, &nanos(now_us()));
+            let metrics = metrics_to_otlp(&source.all().await, started, &format_nanos(now_us()));
             let scoped = json!([{"scope": scope, "metrics": metrics}]);
             let body = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": scoped}]});
             for_metrics.send(&body).await;
@@ -78,7 +78,7 @@ async fn send(
             }
             let scoped = json!([{"scope": scope, "spans": spans}]);
             let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": scoped}]});
-            if for_traces.send(&body).await != Outcome::Retry {
+            if for_traces.send(&body).await != ExportOutcome::Retry {
                 sent.retain(|id, _| messages.iter().any(|message| message.id == *id));
                 sent.extend(steps);
             }
@@ -88,7 +88,7 @@ async fn send(
 
 fn attribute(key: &str, value: impl Into<Value>) -> Value {
     let value = match value.into() {
-        // 64-bit integers are texts in the JSON of the protocol.
+        // The JSON encoding of OTLP has 64-bit integers as strings.
         Value::Number(number) => json!({"intValue": number.to_string()}),
         text => json!({"stringValue": text}),
     };
@@ -96,16 +96,16 @@ fn attribute(key: &str, value: impl Into<Value>) -> Value {
 }
 
 /// Formats microseconds as nanoseconds.
-fn nanos(us: u64) -> String {
+fn format_nanos(us: u64) -> String {
     (us * 1_000).to_string()
 }
 
 /// Returns the data points of a metric. Each has the fields of `base`.
-fn points(values: &Values, base: &Value) -> Vec<Value> {
+fn data_points(values: &Values, base: &Value) -> Vec<Value> {
     let labelled = |values: &Values, attributes: Value| {
         let mut base = base.clone();
         base["attributes"] = attributes;
-        points(values, &base)
+        data_points(values, &base)
     };
     let mut point = base.clone();
     match values {
@@ -132,10 +132,10 @@ fn points(values: &Values, base: &Value) -> Vec<Value> {
     vec![point]
 }
 
-/// Returns the metrics, with the counts since `start`.
-fn metrics(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
+/// Converts metrics to OTLP JSON. Counters are cumulative since `start`.
+fn metrics_to_otlp(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
     let one = |metric: &Metric| {
-        let points = points(
+        let points = data_points(
             &metric.values,
             &json!({"startTimeUnixNano": start, "timeUnixNano": now, "attributes": []}),
         );
@@ -157,7 +157,8 @@ fn metrics(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
     metrics.iter().map(one).collect()
 }
 
-/// Returns spans for the steps that were not sent yet, and the number of steps of each message that are sent with them.
+/// Returns spans for the steps that were not sent yet, and for each of their messages the total number of steps sent with
+/// them.
 fn new_spans(
     messages: &[TracedMessage],
     sent: &HashMap<String, usize>,
@@ -168,28 +169,28 @@ fn new_spans(
         let done = sent.get(&message.id).copied().unwrap_or_default();
         let is_quiet = message.steps.last().is_some_and(|step| now - step.at >= QUIET_MS);
         if message.steps.len() > done && is_quiet && steps.len() < MESSAGES_MAX {
-            spans.extend(spans_of(message, &message.steps[done..], done == 0));
+            spans.extend(spans_for_message(message, &message.steps[done..], done == 0));
             steps.push((message.id.clone(), message.steps.len()));
         }
     }
     (spans, steps)
 }
 
-/// Returns a span for the way of a message through this node, and one for each client that gets it. The span of the node where
-/// it was published is the parent of the others; its id is part of the message's, so that all nodes know it.
-fn spans_of(message: &TracedMessage, steps: &[TracedStep], is_first: bool) -> Vec<Value> {
+/// Returns a span for the path of a message through this node, and a span for each client that gets it. The span of the
+/// publisher's node is the parent of the others. Its id is a part of the message's id, so all nodes know it.
+fn spans_for_message(message: &TracedMessage, steps: &[TracedStep], is_first: bool) -> Vec<Value> {
     let TracedMessage { id, topic, publisher, qos, size, .. } = message;
     let root = &id[..16];
     let came = |step: &TracedStep| step.step == "received" && step.text.starts_with(CAME_FROM);
     let is_root = is_first && steps.first().is_some_and(|step| step.step == "received" && !came(step));
-    let span_id = if is_root { root.to_owned() } else { random_id() };
+    let span_id = if is_root { root.to_owned() } else { random_span_id() };
     let span = |id: &str, parent: &str, name: String, kind: u8, steps: &[&TracedStep]| {
-        let event = |step: &&TracedStep| json!({"timeUnixNano": time(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
+        let event = |step: &&TracedStep| json!({"timeUnixNano": step_time_nanos(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
         let fault = steps.iter().find(|step| ["denied", "dropped", "expired"].contains(&&*step.step));
         json!({
             "traceId": message.id, "spanId": id, "parentSpanId": parent, "name": name, "kind": kind,
-            "startTimeUnixNano": steps.first().map(|step| time(step)),
-            "endTimeUnixNano": steps.last().map(|step| time(step)),
+            "startTimeUnixNano": steps.first().map(|step| step_time_nanos(step)),
+            "endTimeUnixNano": steps.last().map(|step| step_time_nanos(step)),
             "attributes": [
                 attribute("messaging.system", "mqtt"),
                 attribute("messaging.destination.name", topic.as_str()),
@@ -222,16 +223,16 @@ fn spans_of(message: &TracedMessage, steps: &[TracedStep], is_first: bool) -> Ve
         }
     }
     spans.extend(clients.into_iter().map(|(client, steps)| {
-        span(&random_id(), &parent, format!("deliver to {client}"), KIND_PRODUCER, &steps)
+        span(&random_span_id(), &parent, format!("deliver to {client}"), KIND_PRODUCER, &steps)
     }));
     spans
 }
 
-fn time(step: &TracedStep) -> String {
-    nanos((step.at * 1_000.0).round() as u64)
+fn step_time_nanos(step: &TracedStep) -> String {
+    format_nanos((step.at * 1_000.0).round() as u64)
 }
 
-fn random_id() -> String {
+fn random_span_id() -> String {
     let id = u64::from_be_bytes(platform::random::bytes());
     format!("{:016x}", id.max(1))
 }

@@ -10,62 +10,63 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker::{ClientIdentity, Event, EventKind, Gateway, Scope, Selector};
+use broker::{ClientIdentity, Event, EventKind, Gateway, Selector, SelectorScope};
 use mqtt::packet::Packet;
 use mqtt::{Epoch, Version};
 use node::Observer;
 use platform::log::{Level, now, one_line};
 
-use file::Lines;
+use file::TraceFileQueue;
 
-/// Most traces of this node alone at a time.
+/// Maximum number of traces that run only on this node at the same time.
 pub const TRACES_MAX: usize = 30;
 
-/// Longest line. Clients choose the length of their topics, and lines wait in memory for the disk.
+/// Maximum length of a line in bytes. Clients choose the length of their topics, and lines wait in memory for the disk.
 const LINE_BYTES_MAX: usize = 4096;
 
-/// The subject of a trace.
+/// The client, topic or address whose packets a trace records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Subject {
+pub enum TraceTarget {
     /// Connections with this client id.
     Client(String),
     /// Messages and subscriptions of all clients that this filter matches.
     Topic(String),
     /// Connections from this address.
     Address(IpAddr),
-    /// Connections from all addresses whose text begins with this.
+    /// Connections from all addresses whose text begins with this prefix.
     AddressStart(String),
 }
 
-impl Subject {
-    /// Parses a subject. `kind` is one of the names that [`Subject::kind`] returns.
+impl TraceTarget {
+    /// Parses the target of a trace. `kind` is one of the names that [`TraceTarget::kind`] returns.
     ///
     /// # Errors
-    /// The fault, for operators.
-    pub fn parse(kind: &str, name: &str) -> Result<Subject, String> {
+    /// An error message for operators.
+    pub fn parse(kind: &str, name: &str) -> Result<TraceTarget, String> {
         match kind {
-            "clientid" if !name.is_empty() => Ok(Subject::Client(name.to_owned())),
-            "topic" if mqtt::topic::valid_filter(name, None) => Ok(Subject::Topic(name.to_owned())),
-            "ip_address" => {
-                name.parse().map(Subject::Address).map_err(|_| format!("{name} is no address of a client"))
-            }
+            "clientid" if !name.is_empty() => Ok(TraceTarget::Client(name.to_owned())),
+            "topic" if mqtt::topic::valid_filter(name, None) => Ok(TraceTarget::Topic(name.to_owned())),
+            "ip_address" => name
+                .parse()
+                .map(TraceTarget::Address)
+                .map_err(|_| format!("{name} is no address of a client")),
             "clientid" | "topic" => Err(format!("\"{name}\" is no {kind}")),
             _ => Err(format!("{kind} cannot be traced; there are clientid, topic and ip_address")),
         }
     }
 
-    /// Returns the name of the kind in the lists of 4.4.
+    /// Returns the name of the kind, as the trace lists of EMQ X 4.4 show it.
     pub fn kind(&self) -> &'static str {
         match self {
-            Subject::Client(_) => "clientid",
-            Subject::Topic(_) => "topic",
-            Subject::Address(_) | Subject::AddressStart(_) => "ip_address",
+            TraceTarget::Client(_) => "clientid",
+            TraceTarget::Topic(_) => "topic",
+            TraceTarget::Address(_) | TraceTarget::AddressStart(_) => "ip_address",
         }
     }
 
     /// True if the trace contains this packet of a selected client. `None` is an invalid packet.
     fn matches_packet(&self, packet: Option<&Packet<'_>>) -> bool {
-        let Subject::Topic(traced) = self else { return true };
+        let TraceTarget::Topic(traced) = self else { return true };
         let matches = |topic: &str| topic == traced || mqtt::topic::matches(traced, topic);
         match packet {
             Some(Packet::Publish(publish)) => matches(publish.topic),
@@ -78,30 +79,32 @@ impl Subject {
     }
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for TraceTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Subject::Client(name) | Subject::Topic(name) | Subject::AddressStart(name) => f.write_str(name),
-            Subject::Address(address) => address.fmt(f),
+            TraceTarget::Client(name) | TraceTarget::Topic(name) | TraceTarget::AddressStart(name) => {
+                f.write_str(name)
+            }
+            TraceTarget::Address(address) => address.fmt(f),
         }
     }
 }
 
-/// A trace. Its file is complete and closed after the last copy is dropped.
+/// A packet trace. Its file is complete and closed after the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Trace {
-    pub subject: Subject,
+    pub subject: TraceTarget,
     /// The lowest level that is written: packets are *debug*, the end of a connection is *info*.
     pub level: Level,
-    /// As the operator entered it. A relative path starts from the directory of the installation.
+    /// The path of the file as the operator entered it. A relative path starts from the directory of the installation.
     pub path: PathBuf,
-    lines: Lines,
+    lines: TraceFileQueue,
 }
 
 impl Trace {
     /// Opens the file. Lines are appended if it exists.
-    pub fn open(subject: Subject, level: Level, path: &Path) -> io::Result<Trace> {
-        Ok(Trace { subject, level, path: path.to_owned(), lines: Lines::open(path)? })
+    pub fn open(subject: TraceTarget, level: Level, path: &Path) -> io::Result<Trace> {
+        Ok(Trace { subject, level, path: path.to_owned(), lines: TraceFileQueue::open(path)? })
     }
 
     fn write_packets(
@@ -112,7 +115,7 @@ impl Trace {
         gateway: Option<Gateway>,
         mut bytes: &[u8],
     ) {
-        while let Ok(Some(frame)) = mqtt::frame_of(version, bytes, usize::MAX) {
+        while let Ok(Some(frame)) = mqtt::frame_for_version(version, bytes, usize::MAX) {
             let packet = Packet::decode(version, &frame);
             if self.subject.matches_packet(packet.as_ref().ok()) {
                 let text = packet_text::describe(&frame, &packet, version, gateway);
@@ -130,7 +133,7 @@ impl Trace {
                 line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
                 line.push_str("...");
             }
-            self.lines.write(format!("{} [{}] {line}\n", now(), level.word()));
+            self.lines.write(format!("{} [{}] {line}\n", now(), level.as_str()));
         }
     }
 }
@@ -139,17 +142,21 @@ impl Observer for Trace {
     fn selector(&self) -> Selector {
         use EventKind::*;
         let scope = match self.subject.clone() {
-            Subject::Topic(_) => return Selector::new(&[PacketsReceived, PacketsSent], Scope::All),
-            Subject::Client(id) => Scope::Client(id),
-            Subject::Address(address) => Scope::Addresses(Arc::new(move |ip| ip == address.to_canonical())),
-            Subject::AddressStart(start) => {
-                Scope::Addresses(Arc::new(move |ip| ip.to_string().starts_with(&start)))
+            TraceTarget::Topic(_) => {
+                return Selector::new(&[PacketsReceived, PacketsSent], SelectorScope::All);
+            }
+            TraceTarget::Client(id) => SelectorScope::Client(id),
+            TraceTarget::Address(address) => {
+                SelectorScope::Addresses(Arc::new(move |ip| ip == address.to_canonical()))
+            }
+            TraceTarget::AddressStart(start) => {
+                SelectorScope::Addresses(Arc::new(move |ip| ip.to_string().starts_with(&start)))
             }
         };
         Selector::new(&[PacketsReceived, PacketsSent, Denied, Closed], scope)
     }
 
-    fn event(&mut self, event: &Event<'_>, _: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         match *event {
             Event::PacketsReceived { client, version, gateway, bytes } => {
                 self.write_packets("RECV", &client, version, gateway, bytes)
@@ -177,7 +184,7 @@ mod tests {
     fn control_characters_are_escaped_and_long_lines_are_cut() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("new/trace.log");
-        let trace = Trace::open(Subject::Client("c".into()), Level::All, &file).unwrap();
+        let trace = Trace::open(TraceTarget::Client("c".into()), Level::All, &file).unwrap();
         let peer = ([127, 0, 0, 1], 1883).into();
         let who = ClientIdentity { client_id: "c\n2026 [error] d", username: None, peer };
         trace.write(Level::Debug, &who, &"é".repeat(60_000));

@@ -3,31 +3,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::value::without_login;
+use config::value::split_credentials;
 use config::{ClientTls, PushGateway};
 use net::http;
 use node::Node;
 
-use crate::metrics::{Metrics, exposition};
+use crate::metrics::{Metrics, prometheus_text};
 
-/// Shortest pause between two pushes, also if the settings have a shorter one.
+/// Minimum pause between two pushes, even if the settings have a shorter interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const ANSWER_BYTES_MAX: usize = 4 << 10;
 
-/// Pushes to the gateway of the settings in force, for as long as it is polled.
+/// Pushes the metrics to the push gateway of the current settings, until the future is dropped.
 pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
     let pushing = async |gateway: Option<PushGateway>| {
         if let Some(gateway) = gateway {
             push(&node.name, &metrics, &gateway).await;
         }
     };
-    node.clone().follow(|settings| settings.modules.push_gateway.clone(), pushing).await;
+    node.clone().run_with_settings(|settings| settings.modules.push_gateway.clone(), pushing).await;
 }
 
-/// Pushes for as long as it is polled. The first failure after a success is logged.
+/// Pushes the metrics periodically, until the future is dropped. The first failure after a success is logged.
 async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
-    let url = url(&gateway.server, node);
-    let shown = without_login(&url).0;
+    let url = push_url(&gateway.server, node);
+    let shown = split_credentials(&url).0;
     let client = match http::Client::new(&url, &ClientTls::default()) {
         Ok(client) => client,
         Err(why) => return tracing::error!(url = shown, why, "metrics cannot be pushed"),
@@ -37,10 +37,10 @@ async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
     timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         timer.tick().await;
-        let text = exposition(&metrics.all().await);
+        let text = prometheus_text(&metrics.all().await);
         let sent = client.post(&url).header("content-type", "text/plain").body(text).send().await;
-        let fault = match sent.and_then(http::Response::successful) {
-            // The connection is used again only if the body was read.
+        let fault = match sent.and_then(http::Response::require_success) {
+            // The connection is reused only if the response body was read.
             Ok(answer) => answer.body_prefix(ANSWER_BYTES_MAX).await.err(),
             Err(why) => Some(why),
         };
@@ -56,7 +56,7 @@ async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
 }
 
 /// The address of this node's group of metrics: `…/metrics/job/emqx/instance/emqx~10.0.0.1`.
-fn url(server: &str, node: &str) -> String {
+fn push_url(server: &str, node: &str) -> String {
     let (name, host) = node.split_once('@').unwrap_or((node, ""));
     format!("{}/metrics/job/{name}/instance/{name}~{host}", server.trim_end_matches('/'))
 }
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn the_address_has_the_name_of_the_node_as_in_4_4() {
         let expected = "http://127.0.0.1:9091/metrics/job/emqx/instance/emqx~10.0.0.1";
-        assert_eq!(url("http://127.0.0.1:9091", "emqx@10.0.0.1"), expected);
-        assert_eq!(url("http://127.0.0.1:9091/", "emqx@10.0.0.1"), expected);
+        assert_eq!(push_url("http://127.0.0.1:9091", "emqx@10.0.0.1"), expected);
+        assert_eq!(push_url("http://127.0.0.1:9091/", "emqx@10.0.0.1"), expected);
     }
 }

@@ -3,27 +3,27 @@
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
-use broker::{Event, EventKind, Scope, Selector};
+use broker::{Event, EventKind, Selector, SelectorScope};
 use config::SlowSubscriptions;
 use mqtt::{Epoch, MessageRef};
 use node::Observer;
 
 /// A subscription that gets its messages late.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Slow {
+pub struct SlowSubscriber {
     pub client: Box<str>,
     pub topic: Box<str>,
-    /// The longest time of a message, in milliseconds.
+    /// The highest latency of a message, in milliseconds.
     pub timespan: u64,
     /// The time of the last late message, in milliseconds since 1970.
     pub at: u64,
-    /// True for the one topic that stands for its client.
+    /// True for the one topic of each client that has priority in the ranking.
     is_first: bool,
 }
 
-impl Slow {
-    /// A full list keeps the highest ranks. The first topic of each client outranks all further ones, so that one client with many
-    /// topics does not hide the other clients.
+impl SlowSubscriber {
+    /// The sort key: a full list keeps the highest ranks. One topic of each client outranks all further topics, so that a
+    /// client with many topics does not hide the other clients.
     pub fn rank(&self) -> (bool, u64) {
         (self.is_first, self.timespan)
     }
@@ -32,10 +32,10 @@ impl Slow {
 /// The slowest subscriptions of one shard.
 #[derive(Clone, Default)]
 pub struct SlowRanking {
-    /// `None`: the module is off.
+    /// The settings of the module; `None` if the module is off.
     rules: Option<SlowSubscriptions>,
-    /// By a hash of client id and topic. At most `top_k_num`.
-    slow: HashMap<u64, Slow>,
+    /// The slow subscriptions, by a hash of client id and topic. There are at most `top_k_num`.
+    slow: HashMap<u64, SlowSubscriber>,
 }
 
 impl Observer for SlowRanking {
@@ -45,15 +45,15 @@ impl Observer for SlowRanking {
             Some(_) => &[EventKind::Delivered],
             None => &[],
         };
-        Selector::new(kinds, Scope::All)
+        Selector::new(kinds, SelectorScope::All)
     }
 
-    fn event(&mut self, event: &Event<'_>, now: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         match *event {
             Event::Delivered { client, message, sent } if !sent.is_dup => {
-                self.delivered(client.id(), message, sent.qos, now)
+                self.handle_delivery(client.id(), message, sent.qos, now)
             }
-            Event::Acknowledged { client, message, .. } => self.completed(client.id(), message, now),
+            Event::Acknowledged { client, message, .. } => self.record_latency(client.id(), message, now),
             _ => {}
         }
     }
@@ -66,14 +66,14 @@ impl SlowRanking {
         self.rules = rules;
     }
 
-    fn delivered(&mut self, client: &str, message: &MessageRef<'_>, qos: u8, now: Epoch) {
+    fn handle_delivery(&mut self, client: &str, message: &MessageRef<'_>, qos: u8, now: Epoch) {
         if qos == 0 || self.rules.as_ref().is_some_and(|rules| !rules.until_acknowledged) {
-            self.completed(client, message, now);
+            self.record_latency(client, message, now);
         }
     }
 
-    /// Notes the time of a message if it was long. Retained messages may be old, so they do not count.
-    fn completed(&mut self, client: &str, message: &MessageRef<'_>, now: Epoch) {
+    /// Records the latency of a message if it reaches the threshold. Retained messages may be old, so they do not count.
+    fn record_latency(&mut self, client: &str, message: &MessageRef<'_>, now: Epoch) {
         let Some(rules) = &self.rules else { return };
         let timespan = now.0.saturating_sub(message.created.0);
         if timespan < rules.threshold.as_millis() as u64 || message.retain {
@@ -89,7 +89,7 @@ impl SlowRanking {
             self.slow.retain(|_, slow| slow.at >= oldest);
         }
         let is_first = match self.slow.values_mut().find(|slow| slow.is_first && *slow.client == *client) {
-            // The slower topic stands for the client.
+            // The slower of the two topics gets the client's priority in the ranking.
             Some(first) if first.timespan < timespan => std::mem::take(&mut first.is_first),
             first => first.is_none(),
         };
@@ -102,11 +102,11 @@ impl SlowRanking {
             self.slow.remove(&key);
         }
         let (client, topic) = (client.into(), message.topic.into());
-        self.slow.insert(key, Slow { client, topic, timespan, at: now.0, is_first });
+        self.slow.insert(key, SlowSubscriber { client, topic, timespan, at: now.0, is_first });
     }
 
     /// Returns the slow subscriptions that have not expired.
-    pub fn slow(&self, now: Epoch) -> Vec<Slow> {
+    pub fn slow_subscriptions(&self, now: Epoch) -> Vec<SlowSubscriber> {
         let Some(rules) = &self.rules else { return Vec::new() };
         let oldest = now.0.saturating_sub(rules.expire_interval.as_millis() as u64);
         self.slow.values().filter(|slow| slow.at >= oldest).cloned().collect()
@@ -140,9 +140,12 @@ mod tests {
     fn the_slowest_subscriptions_are_kept_until_they_expire() {
         let mut ranking = ranking(false);
         let mut deliver = |client, now| {
-            ranking.delivered(client, &message("t", QoS::AtLeastOnce, 0), 1, Epoch(now));
-            let mut slow: Vec<_> =
-                ranking.slow(Epoch(now)).into_iter().map(|slow| (slow.timespan, slow.client)).collect();
+            ranking.handle_delivery(client, &message("t", QoS::AtLeastOnce, 0), 1, Epoch(now));
+            let mut slow: Vec<_> = ranking
+                .slow_subscriptions(Epoch(now))
+                .into_iter()
+                .map(|slow| (slow.timespan, slow.client))
+                .collect();
             slow.sort();
             slow.iter()
                 .map(|(timespan, client)| format!("{client} {timespan}"))
@@ -163,10 +166,13 @@ mod tests {
         for (client, topic, now) in
             [("a", "1", 900), ("a", "2", 910), ("b", "1", 600), ("a", "3", 930), ("a", "4", 920)]
         {
-            ranking.completed(client, &message(topic, QoS::AtLeastOnce, 0), Epoch(now));
+            ranking.record_latency(client, &message(topic, QoS::AtLeastOnce, 0), Epoch(now));
         }
-        let mut slow: Vec<_> =
-            ranking.slow(Epoch(930)).into_iter().map(|slow| (slow.client, slow.timespan)).collect();
+        let mut slow: Vec<_> = ranking
+            .slow_subscriptions(Epoch(930))
+            .into_iter()
+            .map(|slow| (slow.client, slow.timespan))
+            .collect();
         slow.sort();
         assert_eq!(slow, [("a".into(), 930), ("b".into(), 600)]);
     }
@@ -175,13 +181,13 @@ mod tests {
     fn acknowledged_messages_count_until_the_acknowledgement() {
         let mut ranking = ranking(true);
         let late = message("t", QoS::AtLeastOnce, 0);
-        ranking.delivered("a", &late, 1, Epoch(600));
-        assert_eq!(ranking.slow(Epoch(600)), []);
-        ranking.completed("a", &late, Epoch(700));
-        ranking.completed("b", &MessageRef { retain: true, ..late }, Epoch(700));
-        let slow = ranking.slow(Epoch(700));
+        ranking.handle_delivery("a", &late, 1, Epoch(600));
+        assert_eq!(ranking.slow_subscriptions(Epoch(600)), []);
+        ranking.record_latency("a", &late, Epoch(700));
+        ranking.record_latency("b", &MessageRef { retain: true, ..late }, Epoch(700));
+        let slow = ranking.slow_subscriptions(Epoch(700));
         assert_eq!((slow.len(), slow[0].timespan), (1, 700));
         ranking.clear();
-        assert_eq!(ranking.slow(Epoch(700)), []);
+        assert_eq!(ranking.slow_subscriptions(Epoch(700)), []);
     }
 }

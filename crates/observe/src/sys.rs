@@ -18,30 +18,30 @@ use crate::metrics::Metrics;
 use lost_clients::publish_lost_clients;
 use presence::publish_presence;
 
-/// Shortest interval of publications, also if the settings have a shorter one.
+/// Minimum interval between publications, even if the settings have a shorter interval.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 
-/// Publishes alarms and clients from now on. The future publishes the periodic messages.
+/// Starts to publish alarms and client events. The returned future publishes the periodic messages.
 pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()> + use<> {
     let topics = NodeTopics::new(node);
-    node.watch(move |event| {
+    node.watch_events(move |event| {
         if let NodeEvent::Alarm(alarm) = event {
-            topics.send(&format!("alarms/{}", alarm.word()), &alarm.to_json().to_string());
+            topics.send(&format!("alarms/{}", alarm.topic_suffix()), &alarm.to_json().to_string());
         }
     });
     publish_presence(node);
     publish_lost_clients(node);
     let (node, members_changed) =
-        (node.clone(), node.signal(|event| matches!(event, NodeEvent::MembersChanged)));
-    node.clone().follow(
+        (node.clone(), node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged)));
+    node.clone().run_with_settings(
         |settings| [settings.broker.sys_interval, settings.broker.sys_heartbeat],
-        move |periods| publish(periods, node.clone(), metrics.clone(), members_changed.clone()),
+        move |periods| publish_periodically(periods, node.clone(), metrics.clone(), members_changed.clone()),
     )
 }
 
-/// Publishes for as long as it is polled. A change of the members publishes the retained messages again: the list of running
-/// nodes is one of them, and a join deletes those of this node.
-async fn publish(
+/// Publishes the periodic messages until the future is dropped. When the members change, it publishes the retained messages
+/// again: one of them is the list of running nodes, and joining a cluster deletes those of this node.
+async fn publish_periodically(
     periods: [Duration; 2],
     node: Arc<Node>,
     metrics: Arc<Metrics>,
@@ -52,10 +52,10 @@ async fn publish(
     loop {
         tokio::select! {
             _ = interval.tick() => {
-                topics.retain_identity(&node).await;
+                topics.publish_retained_node_info(&node).await;
                 topics.send_metrics(&metrics).await;
             }
-            () = members_changed.notified() => topics.retain_identity(&node).await,
+            () = members_changed.notified() => topics.publish_retained_node_info(&node).await,
             _ = heartbeat.tick() => {
                 topics.send("uptime", &format::uptime(node.uptime().await));
                 topics.send("datetime", &format::local_time(Clock::epoch().0));
@@ -76,7 +76,7 @@ impl NodeTopics {
     }
 
     fn send(&self, topic: &str, payload: &str) {
-        self.publisher.send(own_message(
+        self.publisher.publish_unconfirmed(system_message(
             &format!("{}/{topic}", self.prefix),
             payload,
             QoS::AtMostOnce,
@@ -84,11 +84,11 @@ impl NodeTopics {
         ));
     }
 
-    async fn retain_identity(&self, node: &Node) {
+    async fn publish_retained_node_info(&self, node: &Node) {
         let retain = |topic: &str, payload: &str| {
-            self.publisher.send(own_message(topic, payload, QoS::AtMostOnce, true))
+            self.publisher.publish_unconfirmed(system_message(topic, payload, QoS::AtMostOnce, true))
         };
-        retain("$SYS/brokers", &node.status().await.running_nodes.join(","));
+        retain("$SYS/brokers", &node.cluster_status().await.running_nodes.join(","));
         retain(&format!("{}/version", self.prefix), VERSION);
         retain(&format!("{}/sysdescr", self.prefix), PRODUCT);
     }
@@ -103,7 +103,7 @@ impl NodeTopics {
     }
 }
 
-fn own_message(topic: &str, payload: &str, qos: QoS, retain: bool) -> mqtt::Message {
+fn system_message(topic: &str, payload: &str, qos: QoS, retain: bool) -> mqtt::Message {
     let message = MessageRef {
         topic,
         payload: payload.as_bytes(),

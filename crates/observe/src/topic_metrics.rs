@@ -1,17 +1,17 @@
-//! The messages of single topics (`emqx_mod_topic_metrics`).
+//! Message counters for individual topics (`emqx_mod_topic_metrics`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::{DropReason, Event, EventKind, Scope, Selector};
+use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
 use node::Observer;
 
-/// Messages of a topic: received by QoS, sent by QoS, and dropped.
+/// The message counts of a topic: received with QoS 0 to 2, sent with QoS 0 to 2, and dropped.
 pub type TopicCounts = [u64; 7];
 const SENT: usize = 3;
 const DROPPED: usize = 6;
 
-/// The counts of one shard.
+/// The message counts of one shard, by topic.
 #[derive(Clone, Default)]
 pub struct TopicCounter(BTreeMap<String, TopicCounts>);
 
@@ -31,11 +31,11 @@ impl Observer for TopicCounter {
     fn selector(&self) -> Selector {
         use EventKind::*;
         let kinds: &[_] = if self.0.is_empty() { &[] } else { &[Published, Delayed, Delivered, Dropped] };
-        Selector::new(kinds, Scope::Topics(self.0.keys().cloned().collect()))
+        Selector::new(kinds, SelectorScope::Topics(self.0.keys().cloned().collect()))
     }
 
-    fn event(&mut self, event: &Event<'_>, _: Epoch) {
-        let (_, Some(message)) = event.about() else { return };
+    fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
+        let (_, Some(message)) = event.client_and_message() else { return };
         let Some(counts) = self.0.get_mut(message.topic) else { return };
         match *event {
             Event::Published { .. } | Event::Delayed { .. } => counts[message.qos as usize] += 1,

@@ -1,93 +1,105 @@
-//! Decides whether a record that fails alone is the cause of its failures (ADR 0066, 0074).
+//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0066, 0074).
 //!
-//! A failure is *confirmed* if the receiver has shown that it works since the failure before: by a probe, or by taking another record.
+//! A failure is *confirmed* if, since the previous failure, the receiver has passed a health probe or accepted another
+//! record.
 
 use std::collections::BTreeMap;
 
 use mqtt::Now;
 
-use crate::health::{Health, History};
+use crate::health::{DeliveryCounters, ReceiverHealth};
 use crate::record::order_key;
-use crate::stall::Stall;
+use crate::stall::FailureStreak;
 
-/// A record that has failed for so long is bad. An attempt that would end later is not made.
+/// Time after which a record that keeps failing is judged bad. An attempt that would end later is not made.
 pub(crate) const PATIENCE_MS: u64 = 20_000;
-/// An attempt that fails after so long has probably timed out.
+/// An attempt that takes at least this long to fail has probably timed out.
 pub(crate) const SLOW_MS: u64 = 1_000;
 const CONFIRMED_MIN: u32 = 2;
-/// A key is known for its bad records for so long after the last one.
+/// Time for which a key is remembered as a source of bad records, counted from its last bad record.
 const KNOWN_MS: u64 = 60_000;
 const KNOWN_KEYS_MAX: usize = 4_096;
-/// A record of such a key is bad after so many confirmed failures, which follow each other at this interval.
+/// For a key with recent bad records: the confirmed failures that make a record bad, and the interval between its retries.
 const QUICK_CONFIRMED: u32 = 3;
 const QUICK_MS: u64 = 25;
-/// After so many bad records of a key one failure is enough, if the receiver has worked a moment ago.
+/// After this many bad records of a key, one failure is enough if the receiver has worked within `MOMENT_MS`.
 const HABIT_FROM: u32 = 3;
 const MOMENT_MS: u64 = 2_000;
-/// The least time between two probes, unless a quick attempt waits for one.
+/// Minimum interval between two health probes, unless a quick retry waits for a probe.
 const PROBE_INTERVAL_MS: u64 = 250;
 
-/// The keys that have had bad records lately.
+/// Detects bad records, and remembers the keys that have had bad records recently.
 #[derive(Default)]
-pub(crate) struct Blame {
-    keys: BTreeMap<u64, KnownKey>,
+pub(crate) struct BadRecordDetector {
+    keys: BTreeMap<u64, SuspectKey>,
     sweep_at: Now,
 }
 
 #[derive(Default)]
-struct KnownKey {
+struct SuspectKey {
     until: Now,
-    /// Records that kept failing, and records for which the receiver has rejected a batch.
+    /// Number of this key's records that kept failing (`bad`), and that made the receiver reject a batch (`rejected`).
     bad: u32,
     rejected: u32,
-    /// The hash of the last cause, and the history at that time.
+    /// The hash of the last error text, and the receiver's delivery counters at that time.
     cause: u64,
-    history: History,
-    /// As in [`Suspicion`].
+    history: DeliveryCounters,
+    /// True if the receiver has written another record between two failures of this key. See [`RecordEvidence`].
     is_proven: bool,
 }
 
-/// The evidence against one record.
-pub(crate) struct Suspicion {
+/// The evidence that one failing record is bad.
+pub(crate) struct RecordEvidence {
     pub number: u64,
-    /// The start of its first failed attempt, and the history at its end.
+    /// The start of the record's first failed attempt, and the receiver's delivery counters at the end of that attempt.
     since: Now,
-    history: History,
-    /// The end of its last attempt.
+    history: DeliveryCounters,
+    /// The time at which the record's last attempt has failed.
     failed_at: Now,
     failures: u32,
     confirmed: u32,
-    /// The receiver has written another record between two failures of this key. So these are no sign of an outage.
+    /// True if the receiver has written another record between two failures of this key, so they do not indicate an outage.
     is_proven: bool,
 }
 
-impl Suspicion {
-    fn new(&Failure { number, sent, now, .. }: &Failure<'_>, history: History) -> Box<Suspicion> {
+impl RecordEvidence {
+    fn new(
+        &FailedAttempt { number, sent, now, .. }: &FailedAttempt<'_>,
+        history: DeliveryCounters,
+    ) -> Box<RecordEvidence> {
         let (failures, confirmed, is_proven) = Default::default();
-        Box::new(Suspicion { number, since: sent, history, failed_at: now, failures, confirmed, is_proven })
+        Box::new(RecordEvidence {
+            number,
+            since: sent,
+            history,
+            failed_at: now,
+            failures,
+            confirmed,
+            is_proven,
+        })
     }
 }
 
-/// The evidence that the receiver works.
+/// The strength of the evidence that the receiver works.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Sign {
+enum HealthEvidence {
     None,
     Answers,
     Writes,
 }
 
 /// The failed attempt of one record.
-pub(crate) struct Failure<'a> {
+pub(crate) struct FailedAttempt<'a> {
     pub number: u64,
     pub key: u64,
     pub cause: &'a str,
-    /// See [`crate::Outcome::Blocked`].
+    /// True if the outcome was [`crate::Outcome::Blocked`]: an error that usually concerns all records.
     pub is_blocked: bool,
-    /// The record is not given up, whatever the evidence.
+    /// True if the record must not be given up, regardless of the evidence.
     pub is_spared: bool,
-    /// The records of its key behind it.
+    /// Number of records of the same key that are queued behind this record.
     pub waiting: usize,
-    /// No further key waits outside the buffer or window.
+    /// True if the buffer or read window has room, so no further key waits outside it.
     pub has_room: bool,
     pub sent: Now,
     pub now: Now,
@@ -96,24 +108,24 @@ pub(crate) struct Failure<'a> {
 
 pub(crate) enum Verdict {
     Bad,
-    /// The record is repeated after the usual back-off.
+    /// Undecided: the record is retried after the usual back-off.
     Open,
-    /// The same, but first the records behind it are tried.
+    /// Undecided, but before the retry the records behind this record are tried, to test the receiver.
     Scan,
-    /// Its key is known, so it is repeated at this time.
+    /// The record's key has had bad records recently, so the record is retried early, at this time.
     RepeatAt(Now),
 }
 
-impl Blame {
-    /// Weighs a failure, and asks for the probe that the next one needs.
-    pub fn judge(
+impl BadRecordDetector {
+    /// Decides whether a failed record is bad, and requests the health probe that is needed to judge its next failure.
+    pub fn judge_failure(
         &mut self,
-        suspicion: &mut Option<Box<Suspicion>>,
-        failure: &Failure<'_>,
-        health: &mut Health,
+        suspicion: &mut Option<Box<RecordEvidence>>,
+        failure: &FailedAttempt<'_>,
+        health: &mut ReceiverHealth,
     ) -> Verdict {
-        let &Failure { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
-        let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.in_doubt_since());
+        let &FailedAttempt { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
+        let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.suspect_since());
         let (bad_before, was_proven) = self
             .keys
             .get(&key)
@@ -122,40 +134,42 @@ impl Blame {
             .map_or((0, false), |it| (it.bad, it.is_proven));
         let needs_probe = !is_blocked || bad_before > 0;
         let sign_since = |time| {
-            if health.has_delivered_since(time) || (needs_probe && health.has_written_since(time)) {
-                Sign::Writes
-            } else if needs_probe && health.has_passed_since(time) {
-                Sign::Answers
+            if health.has_delivered_since(time) || (needs_probe && health.has_probe_written_since(time)) {
+                HealthEvidence::Writes
+            } else if needs_probe && health.has_passed_probe_since(time) {
+                HealthEvidence::Answers
             } else {
-                Sign::None
+                HealthEvidence::None
             }
         };
 
         let earlier = suspicion.take().filter(|it| {
             it.number == number
                 && health.is_reliable_since(it.history)
-                && !health.was_sick_since(it.failed_at)
+                && !health.has_failed_probe_since(it.failed_at)
         });
-        let sign = earlier.as_ref().map_or(Sign::None, |it| sign_since(it.failed_at));
+        let sign = earlier.as_ref().map_or(HealthEvidence::None, |it| sign_since(it.failed_at));
         let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
-        let has_answered = earlier.as_ref().is_some_and(|it| health.has_passed_since(it.failed_at));
-        let mut evidence = earlier.unwrap_or_else(|| Suspicion::new(failure, health.history));
+        let has_answered = earlier.as_ref().is_some_and(|it| health.has_passed_probe_since(it.failed_at));
+        let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(failure, health.history));
         evidence.failed_at = now;
         evidence.failures = evidence.failures.saturating_add(1);
-        evidence.confirmed = evidence.confirmed.saturating_add(u32::from(sign > Sign::None));
-        evidence.is_proven |= was_proven || sign == Sign::Writes;
+        evidence.confirmed = evidence.confirmed.saturating_add(u32::from(sign > HealthEvidence::None));
+        evidence.is_proven |= was_proven || sign == HealthEvidence::Writes;
 
-        let stall = health.stall.get_or_insert_with(|| Stall::new(now));
+        let stall = health.stall.get_or_insert_with(|| FailureStreak::new(now));
         (stall.is_slow, stall.has_room) = (now.since(sent) >= SLOW_MS, failure.has_room);
         if !evidence.is_proven {
-            stall.add(key, bad_before as usize + 1 + failure.waiting);
+            stall.add_failing_key(key, bad_before as usize + 1 + failure.waiting);
         }
-        let sign_min = if stall.looks_like_outage() { Sign::Writes } else { Sign::Answers };
-        // A lock or a standby may end its wait during a scan, which would condemn a good record.
+        let sign_min =
+            if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
+        // A lock or a standby may stop blocking while later records are tried, and then a good record would be judged bad.
         let may_scan = failure.waiting > 0 && !(is_blocked && stall.is_slow);
         let is_scan_due = may_scan && now >= stall.scan_at;
 
-        // A receiver in doubt loses fewer and fewer records, as each one waits as long as all before it.
+        // If the receiver itself is suspect, each record waits as long as all before it, so fewer and fewer records are
+        // given up.
         let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
         let age_ms = now.since(evidence.since) + now.since(sent);
         let is_confirmed = sign >= sign_min
@@ -166,42 +180,42 @@ impl Blame {
         let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
         if needs_probe || (may_scan && 2 * age_ms >= patience_ms) {
-            health.want_probe(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
+            health.request_probe(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
         }
         if !is_bad {
             *suspicion = Some(evidence);
-            let scans = is_scan_due && age_ms >= patience_ms && has_answered && sign < Sign::Writes;
+            let scans = is_scan_due && age_ms >= patience_ms && has_answered && sign < HealthEvidence::Writes;
             return match is_quick {
                 true => Verdict::RepeatAt(now.plus(QUICK_MS)),
                 false if scans => Verdict::Scan,
                 false => Verdict::Open,
             };
         }
-        health.note_bad_record(evidence.since, bad_before == 0);
-        if let Some(known) = self.remember(key, now) {
+        health.record_bad_record(evidence.since, bad_before == 0);
+        if let Some(known) = self.track_key(key, now) {
             (known.bad, known.cause, known.history) = (bad_before.saturating_add(1), cause, health.history);
             known.is_proven = evidence.is_proven;
         }
         Verdict::Bad
     }
 
-    /// The receiver has refused a record of this key, and has taken a later one.
-    pub fn note_proof(&mut self, key: u64, cause: &str, health: &Health, now: Now) {
-        if let Some(known) = self.remember(key, now) {
+    /// Records proof of a bad record: the receiver has refused a record of this key, and has accepted a later record.
+    pub fn record_proven_bad(&mut self, key: u64, cause: &str, health: &ReceiverHealth, now: Now) {
+        if let Some(known) = self.track_key(key, now) {
             (known.bad, known.cause) = (known.bad.saturating_add(1), order_key(cause.as_bytes()));
             (known.history, known.is_proven) = (health.history, true);
         }
     }
 
-    /// The receiver has rejected a batch for a record of this key.
-    pub fn note_rejection(&mut self, key: u64, now: Now) {
-        if let Some(known) = self.remember(key, now) {
+    /// Records that the receiver has rejected a batch because of a record of this key.
+    pub fn record_batch_rejection(&mut self, key: u64, now: Now) {
+        if let Some(known) = self.track_key(key, now) {
             known.rejected = known.rejected.saturating_add(1);
         }
     }
 
-    /// `None` if too many keys are known.
-    fn remember(&mut self, key: u64, now: Now) -> Option<&mut KnownKey> {
+    /// Returns the entry of a key, created if necessary, and renews its expiry. `None` if the table is full.
+    fn track_key(&mut self, key: u64, now: Now) -> Option<&mut SuspectKey> {
         if self.keys.len() >= KNOWN_KEYS_MAX && !self.keys.contains_key(&key) {
             return None;
         }
@@ -214,13 +228,13 @@ impl Blame {
         self.keys.is_empty()
     }
 
-    /// True if the records of a key are likely to spoil a batch of others.
-    pub fn is_known(&self, key: u64) -> bool {
+    /// True if the key has had bad records recently, so its records would probably make a shared batch fail.
+    pub fn is_suspect_key(&self, key: u64) -> bool {
         self.keys.get(&key).is_some_and(|known| known.bad > 0 || known.rejected >= HABIT_FROM)
     }
 
-    /// Forgets the keys whose time is over.
-    pub fn sweep(&mut self, now: Now) {
+    /// Removes the keys that have expired, at most once a second.
+    pub fn remove_expired_keys(&mut self, now: Now) {
         if now >= self.sweep_at {
             self.sweep_at = now.plus(1_000);
             self.keys.retain(|_, known| now < known.until);

@@ -14,62 +14,65 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, BufferStatus, Cursor, Mark, Poll, Reading};
+use broker::replicated::{
+    Buffer, BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferRecordId,
+    BufferStatus,
+};
 use mqtt::{Epoch, Now};
 
 use crate::format;
 use crate::machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 use crate::options::{Capacity, Options, SinkLimits};
-use crate::overflow::{LetterLimit, Overflow};
+use crate::overflow::{DeadLetterLimit, DeadLetterOverflow};
 use crate::record::{Outcome, Record, Time};
 use crate::stats::OutcomeTimes;
 
-/// Interval of the polls while there is no buffer. A node without a Raft log answers them at once.
+/// Interval between polls while the buffer does not exist. A node without a Raft log answers a poll immediately.
 const IDLE_MS: u64 = 100;
 /// Interval of [`ConsumerEffect::UpdateAlarms`].
 const TICK_MS: u64 = 1_000;
-/// Time for which finished records wait for those of other lanes, to save entries of the Raft log.
+/// Time for which finished records are collected into one report across lanes, to save Raft log entries.
 const REPORT_MS: u64 = 20;
-/// Time after which a node whose attempts fail checks whether it reaches the sink at all, and the interval of these checks.
+/// Time of failed attempts after which a node checks whether it can reach the sink at all, and the interval of the checks.
 const FAILING_MS: u64 = 10_000;
 const CHECK_MS: u64 = 3_000;
-/// Time at the end for the last answers of the sink, and again for the Raft log.
+/// Time that a closing consumer waits for the sink's last answers, and then again for the Raft log.
 const END_MS: u64 = 2_000;
 
 /// The settings of a [`Consumer`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConsumerOptions {
-    /// See [`Options`].
+    /// The batching and time-to-live settings of the pipeline. See [`Options`].
     pub batch_size: usize,
     pub batch_ms: u64,
     pub ttl_ms: Option<u64>,
-    /// Memory for the records that were read, and the least free part of it that is worth a read.
+    /// Memory for the records read from the Raft log, and the minimum free part of it for which a read is started.
     pub window_bytes: u64,
     pub read_bytes_min: u64,
-    /// Time for which new records gather before the next read.
+    /// Delay before the next read, during which new records accumulate.
     pub fetch_ms: u64,
-    /// The limit of the buffer in the Raft log.
+    /// Maximum size of the buffer in the Raft log, in bytes.
     pub bytes_max: u64,
-    pub letter_limit: LetterLimit,
-    /// New records go to the buffer. Otherwise the consumer looks only once for records from an earlier time.
+    pub letter_limit: DeadLetterLimit,
+    /// True if new records go to the buffer in the Raft log. If false, the consumer checks only once for leftover records.
     pub is_replicated: bool,
 }
 
 /// The work for the driver of a [`Consumer`].
 pub enum ConsumerEffect {
-    /// Asks the replica, and calls [`Consumer::answered`] with this number. A lost query counts as [`BufferAnswer::Unavailable`].
+    /// Query the replica, then call [`Consumer::handle_answer`] with this id. A lost query is [`BufferAnswer::Unavailable`].
     Query(u64, BufferQuery),
-    /// Makes one attempt, and calls [`Consumer::complete`].
+    /// Send the batch to the sink once, then call [`Consumer::complete`].
     Send(Batch),
-    /// Ends the running attempts at once. Each is still completed.
+    /// Cancel the running attempts immediately. [`Consumer::complete`] must still be called for each.
     CancelAttempts,
-    /// Checks whether this node reaches the sink, and calls [`Consumer::checked`]. It replaces an earlier check.
+    /// Check whether this node reaches the sink, then call [`Consumer::handle_sink_check`]. This replaces an earlier check.
     CheckSink,
     /// Gives a record that has become a dead letter to the fallbacks, with the cause.
     Failed(Record, Cow<'static, str>),
-    /// New records of these keys are refused from now on, as they have taken the dead letters beyond their limit.
+    /// Refuse new records of these keys from now on, as their dead letters have exceeded the dead letter limit.
     RefuseKeys(Vec<u64>),
-    /// No key is refused any more.
+    /// Accept new records of all keys again.
     AdmitKeys,
     UpdateAlarms,
 }
@@ -82,22 +85,22 @@ pub struct Consumer {
     /// The buffer has been replicated at some time, so records may still come.
     expects_records: bool,
     status: BufferStatus,
-    cursor: Option<Cursor>,
+    cursor: Option<BufferCursor>,
     last_query: u64,
-    /// The number and the room of the poll that has no answer yet.
+    /// The query id and the requested bytes of the poll that has no answer yet.
     poll: Option<(u64, u64)>,
     poll_at: Now,
-    /// Marks of the records in the pipeline, by their positions.
-    marks: BTreeMap<u64, Mark>,
+    /// The Raft log marks of the records in the pipeline, keyed by their position in the buffer.
+    marks: BTreeMap<u64, BufferRecordId>,
     attempts: usize,
-    /// Finished records from which the consumer pauses, until the Raft log confirms some. Another node would repeat them all.
+    /// Maximum number of finished records not yet confirmed by the Raft log. After a failover they would all be sent again.
     unconfirmed_max: usize,
-    finished: Finished,
-    /// The number of the report that the Raft log has not confirmed yet, and the count of its records.
+    finished: PendingReport,
+    /// The query id and the record count of the report that the Raft log has not confirmed yet.
     report: Option<(u64, usize)>,
     rewind: Option<Rewind>,
     check: SinkCheck,
-    overflow: Overflow,
+    overflow: DeadLetterOverflow,
     tick_at: Now,
     drops: (u64, &'static str),
 }
@@ -107,27 +110,27 @@ enum Phase {
     Running,
     /// There is no buffer, and none is expected.
     Dormant,
-    /// Waits for the last attempts until this time.
+    /// The consumer is closing, and waits for its last attempts until this time.
     Finishing(Now),
     /// Waits until this time for the answer to the query that releases the lease.
     Releasing(u64, Now),
     Closed,
 }
 
-/// Outcomes for the next report.
+/// The finished records and dead letters for the next report to the Raft log.
 #[derive(Default)]
-struct Finished {
-    marks: Vec<Mark>,
+struct PendingReport {
+    marks: Vec<BufferRecordId>,
     letters: Vec<(Epoch, Vec<u8>)>,
     due: Option<Now>,
 }
 
-/// The consumer leaves its records to the next read from the head, on whichever node, and waits for its cancelled attempts.
+/// A rewind: the consumer waits for its cancelled attempts and drops its records, which some node reads again from the head.
 struct Rewind {
-    /// The end of these attempts is no error of the sink, so this one is restored.
+    /// The last error before the rewind. It is restored afterwards, as cancelled attempts are not errors of the sink.
     last_error: (Option<String>, OutcomeTimes),
-    /// The records with which the consumer goes on.
-    next: Option<Reading>,
+    /// The records with which the consumer continues after the rewind.
+    next: Option<BufferReadResult>,
 }
 
 #[derive(Default)]
@@ -154,11 +157,11 @@ impl Consumer {
             marks: BTreeMap::new(),
             attempts: 0,
             unconfirmed_max: 1,
-            finished: Finished::default(),
+            finished: PendingReport::default(),
             report: None,
             rewind: None,
             check: SinkCheck::default(),
-            overflow: Overflow::default(),
+            overflow: DeadLetterOverflow::default(),
             tick_at: Now(0),
             drops: (0, BUFFER_FULL),
         }
@@ -168,26 +171,26 @@ impl Consumer {
         let ConsumerOptions { batch_size, batch_ms, ttl_ms, window_bytes, .. } = options;
         let capacity = Capacity::Window(window_bytes);
         let own = Options { batch_size, batch_ms, capacity, ttl_ms, keeps_dead_letters: false };
-        self.step(time, out, |pipeline, effects| pipeline.configure(own, time, effects));
+        self.drive_pipeline(time, out, |pipeline, effects| pipeline.configure(own, time, effects));
         self.options = options;
         self.expects_records |= options.is_replicated;
         if self.phase == Phase::Dormant && self.expects_records {
             self.phase = Phase::Running;
         }
-        // The next poll has the new limit. It reads again what the waiting one may have.
+        // Poll again with the new limit. The new poll reads again any records that the pending poll would return.
         (self.poll, self.poll_at) = (None, time.now);
     }
 
-    /// Does everything that is due. `limits` are the present ones of the sink.
+    /// Does all work that is due. `limits` are the sink's current limits.
     pub fn advance(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         match self.phase {
             _ if self.rewind.is_some() => {}
             Phase::Running if self.status.is_absent && !self.expects_records => {
-                self.ask(BufferQuery::Close(self.buffer.clone()), out);
+                self.send_query(BufferQuery::Close(self.buffer.clone()), out);
                 self.phase = Phase::Dormant;
             }
-            Phase::Running => self.turn(limits, time, out),
-            Phase::Finishing(_) if self.attempts == 0 => self.release(time, out),
+            Phase::Running => self.advance_running(limits, time, out),
+            Phase::Finishing(_) if self.attempts == 0 => self.release_lease(time, out),
             Phase::Finishing(until) if time.now >= until => self.begin_rewind(None, time, out),
             Phase::Releasing(_, until) if time.now >= until => self.phase = Phase::Closed,
             Phase::Dormant | Phase::Finishing(_) | Phase::Releasing(..) | Phase::Closed => {}
@@ -207,9 +210,16 @@ impl Consumer {
         }
     }
 
-    pub fn answered(&mut self, query: u64, answer: BufferAnswer, time: Time, out: &mut Vec<ConsumerEffect>) {
+    pub fn handle_answer(
+        &mut self,
+        query: u64,
+        answer: BufferAnswer,
+        time: Time,
+        out: &mut Vec<ConsumerEffect>,
+    ) {
         if self.poll.take_if(|(poll, _)| *poll == query).is_some() {
-            let reading = if let BufferAnswer::Read(reading) = answer { reading } else { Reading::default() };
+            let reading =
+                if let BufferAnswer::Read(reading) = answer { reading } else { BufferReadResult::default() };
             self.status = reading.status;
             if reading.is_sequel {
                 self.take_records(reading, time, out);
@@ -221,7 +231,7 @@ impl Consumer {
                 self.begin_rewind(None, time, out);
             }
         } else if self.overflow.query.take_if(|asked| *asked == query).is_some() {
-            let (keys, deleted) = self.overflow.answered(answer);
+            let (keys, deleted) = self.overflow.handle_answer(answer);
             out.extend((!keys.is_empty()).then_some(ConsumerEffect::RefuseKeys(keys)));
             self.count_drops(deleted, "newer dead letters have replaced them");
         } else if matches!(self.phase, Phase::Releasing(release, _) if release == query) {
@@ -238,18 +248,18 @@ impl Consumer {
         out: &mut Vec<ConsumerEffect>,
     ) {
         self.attempts -= 1;
-        self.step(time, out, |pipeline, effects| pipeline.complete(batch, outcomes, time, effects));
+        self.drive_pipeline(time, out, |pipeline, effects| pipeline.complete(batch, outcomes, time, effects));
         self.end_rewind(time, out);
     }
 
-    pub fn checked(&mut self, reaches_sink: bool) {
+    pub fn handle_sink_check(&mut self, reaches_sink: bool) {
         if take(&mut self.check.is_running) {
             self.check.result = Some(reaches_sink);
         }
     }
 
-    /// Begins the end. The consumer reports the last outcomes and releases the lease, so that another node goes on at once and repeats
-    /// nothing. Further calls have no effect.
+    /// Starts closing. The consumer reports the last outcomes and releases the lease, so that another node continues at once
+    /// and sends nothing twice. Further calls have no effect.
     pub fn close(&mut self, now: Now) {
         if matches!(self.phase, Phase::Running | Phase::Dormant) {
             (self.phase, self.poll) = (Phase::Finishing(now.plus(END_MS)), None);
@@ -260,27 +270,27 @@ impl Consumer {
         self.phase == Phase::Closed
     }
 
-    /// The buffer, as the last poll has found it.
+    /// The status of the buffer at the last poll.
     pub fn status(&self) -> BufferStatus {
         self.status
     }
 
-    /// The number of records that never reached the pipeline, and the cause of the last one.
+    /// The number of records that were dropped before they reached the pipeline, and the cause of the last drop.
     pub fn drops(&self) -> (u64, &'static str) {
         self.drops
     }
 
-    /// The time since which records wait and all attempts have failed.
+    /// The time since which all attempts have failed; `None` if no records are waiting.
     pub fn failing_since(&self) -> Option<Now> {
         self.pipeline.failing_since().filter(|_| self.pipeline.queued() > 0)
     }
 
-    fn turn(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn advance_running(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         self.unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.options.batch_size).max(1);
         self.report_if_due(time.now, out);
         if self.may_send() {
             self.pipeline.set_limits(limits);
-            self.step(time, out, |pipeline, effects| pipeline.advance(time, effects));
+            self.drive_pipeline(time, out, |pipeline, effects| pipeline.advance(time, effects));
             // Records may have expired.
             self.report_if_due(time.now, out);
         }
@@ -288,20 +298,21 @@ impl Consumer {
             self.tick(time.now, out);
         }
         self.begin_poll(time.now, out);
-        self.limit_letters(out);
+        self.enforce_dead_letter_limit(out);
     }
 
-    fn limit_letters(&mut self, out: &mut Vec<ConsumerEffect>) {
-        if self.overflow.has_ended(self.status, self.options.letter_limit) {
+    fn enforce_dead_letter_limit(&mut self, out: &mut Vec<ConsumerEffect>) {
+        if self.overflow.should_readmit_keys(self.status, self.options.letter_limit) {
             out.push(ConsumerEffect::AdmitKeys);
         }
         if let Some(query) = self.overflow.next_query(self.status, self.options.letter_limit) {
-            self.overflow.query = Some(self.ask(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
+            self.overflow.query =
+                Some(self.send_query(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
         }
     }
 
-    /// Gives the pipeline an input, and takes its effects.
-    fn step(
+    /// Gives the pipeline an input, and converts its effects into consumer effects.
+    fn drive_pipeline(
         &mut self,
         time: Time,
         out: &mut Vec<ConsumerEffect>,
@@ -318,35 +329,38 @@ impl Consumer {
         self.finished.marks.extend(effects.finished.iter().filter_map(|at| self.marks.remove(at)));
     }
 
-    fn ask(&mut self, query: BufferQuery, out: &mut Vec<ConsumerEffect>) -> u64 {
+    fn send_query(&mut self, query: BufferQuery, out: &mut Vec<ConsumerEffect>) -> u64 {
         self.last_query += 1;
         out.push(ConsumerEffect::Query(self.last_query, query));
         self.last_query
     }
 
-    /// The number of finished records that the Raft log may still have.
-    fn unconfirmed(&self) -> usize {
+    /// The number of finished records whose removal the Raft log has not confirmed yet.
+    fn unconfirmed_count(&self) -> usize {
         self.finished.marks.len() + self.report.map_or(0, |(_, count)| count)
     }
 
     fn may_send(&self) -> bool {
-        self.unconfirmed() < self.unconfirmed_max
+        self.unconfirmed_count() < self.unconfirmed_max
     }
 
     fn begin_poll(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
-        let room =
-            Some(self.pipeline.room()).filter(|room| *room >= self.options.read_bytes_min).unwrap_or(0);
+        let room = Some(self.pipeline.free_window_bytes())
+            .filter(|room| *room >= self.options.read_bytes_min)
+            .unwrap_or(0);
         if self.poll.map_or(now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
-            // With nothing at hand it starts at the head, so no record can stay behind the cursor.
-            let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed() > 0);
+            // If the consumer holds no records, read from the head of the buffer, so that no record is left behind the
+            // cursor.
+            let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed_count() > 0);
             let (bytes_max, letter_bytes_max) =
-                (self.options.bytes_max, self.options.letter_limit.refusing_bytes());
-            let poll = Poll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
-            self.poll = Some((self.ask(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
+                (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
+            let poll =
+                BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
+            self.poll = Some((self.send_query(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
         }
     }
 
-    fn take_records(&mut self, reading: Reading, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn take_records(&mut self, reading: BufferReadResult, time: Time, out: &mut Vec<ConsumerEffect>) {
         let has_read = !reading.records.is_empty();
         self.cursor = reading.cursor;
         for (mark, stored) in reading.records {
@@ -358,14 +372,16 @@ impl Consumer {
                 stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes))
             {
                 self.marks.insert(mark.position, mark);
-                self.step(time, out, |pipeline, effects| pipeline.push(mark.position, record, time, effects));
+                self.drive_pipeline(time, out, |pipeline, effects| {
+                    pipeline.push(mark.position, record, time, effects)
+                });
             } else {
                 self.count_drops(1, "no disk has an intact copy");
                 self.finished.marks.push(mark);
             }
         }
-        // Records gather for the next read, unless there is a backlog.
-        let known = self.marks.len() + self.unconfirmed();
+        // Delay the next read so that records accumulate, unless there is a backlog.
+        let known = self.marks.len() + self.unconfirmed_count();
         let pause = match has_read {
             true if self.status.records <= known as u64 => self.options.fetch_ms,
             false if self.status.is_absent || self.status == BufferStatus::default() => IDLE_MS,
@@ -384,12 +400,13 @@ impl Consumer {
     }
 
     fn begin_report(&mut self, out: &mut Vec<ConsumerEffect>) {
-        let Finished { marks, letters, .. } = take(&mut self.finished);
+        let PendingReport { marks, letters, .. } = take(&mut self.finished);
         let count = marks.len();
-        self.report = Some((self.ask(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
+        self.report =
+            Some((self.send_query(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
     }
 
-    fn begin_rewind(&mut self, next: Option<Reading>, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn begin_rewind(&mut self, next: Option<BufferReadResult>, time: Time, out: &mut Vec<ConsumerEffect>) {
         let earlier = self.rewind.take().map(|rewind| rewind.last_error);
         let stats = &self.pipeline.stats;
         let last_error = earlier.unwrap_or_else(|| (stats.last_error.clone(), stats.times));
@@ -410,12 +427,12 @@ impl Consumer {
         }
     }
 
-    fn release(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn release_lease(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
         self.begin_rewind(None, time, out);
         if !self.finished.marks.is_empty() {
             self.begin_report(out);
         }
-        let query = self.ask(BufferQuery::Close(self.buffer.clone()), out);
+        let query = self.send_query(BufferQuery::Close(self.buffer.clone()), out);
         self.phase = Phase::Releasing(query, time.now.plus(END_MS));
     }
 
@@ -426,7 +443,8 @@ impl Consumer {
         }
     }
 
-    /// Has the alarms updated, and the sink checked if the lease may be better off on another node, or on this one.
+    /// Requests an alarm update, and a sink check if the lease owner is failing, so that the lease can move to a better
+    /// node.
     fn tick(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
         self.tick_at = now.plus(TICK_MS);
         self.count_drops(self.buffer.take_dropped(), "the buffer or the Raft log is full");

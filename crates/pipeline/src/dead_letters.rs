@@ -11,7 +11,7 @@ const LETTERS_MAX: usize = 1_000;
 /// A rejected record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Counts the dead letters of one pipeline, from 1.
+    /// The sequence number of the dead letter in its pipeline, starting at 1.
     pub id: u64,
     pub time: Epoch,
     pub error: String,
@@ -19,14 +19,14 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    fn weight(&self) -> u64 {
-        self.record.weight() + self.error.len() as u64
+    fn memory_bytes(&self) -> u64 {
+        self.record.memory_bytes() + self.error.len() as u64
     }
 }
 
 #[derive(Default)]
 pub(crate) struct DeadLetters {
-    /// The oldest is the first.
+    /// The dead letters, oldest first.
     pub letters: VecDeque<DeadLetter>,
     pub bytes: u64,
     last_id: u64,
@@ -36,15 +36,15 @@ impl DeadLetters {
     pub fn add(&mut self, record: Record, error: String, time: Epoch, bytes_max: u64) {
         self.last_id += 1;
         let letter = DeadLetter { id: self.last_id, time, error, record };
-        if letter.weight() <= bytes_max {
-            self.bytes += letter.weight();
+        if letter.memory_bytes() <= bytes_max {
+            self.bytes += letter.memory_bytes();
             self.letters.push_back(letter);
             self.trim(bytes_max);
         }
     }
 
-    /// True if a further one of this weight would remove the oldest.
-    pub fn are_full(&self, weight: u64, bytes_max: u64) -> bool {
+    /// True if adding a dead letter of `weight` bytes would evict the oldest dead letter.
+    pub fn would_evict_oldest(&self, weight: u64, bytes_max: u64) -> bool {
         self.letters.len() >= LETTERS_MAX || (self.bytes > 0 && self.bytes + weight > bytes_max)
     }
 
@@ -52,7 +52,7 @@ impl DeadLetters {
         while (self.letters.len() > LETTERS_MAX || self.bytes > bytes_max)
             && let Some(oldest) = self.letters.pop_front()
         {
-            self.bytes -= oldest.weight();
+            self.bytes -= oldest.memory_bytes();
         }
     }
 

@@ -10,11 +10,11 @@ use crate::dead_letters::DeadLetter;
 use crate::record::Record;
 
 const FORMAT: u8 = 1;
-/// Characters of an error that are kept.
+/// Maximum number of characters of an error text that are stored.
 const ERROR_MAX: usize = 1_000;
 
-/// The bytes before the data.
-pub fn head(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
+/// Encodes the header that precedes a record's data.
+pub fn encode_header(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
     let mut head = [FORMAT; 17];
     head[1..9].copy_from_slice(&key.to_be_bytes());
     head[9..].copy_from_slice([data, fallback].map(|part| (part.len() as u32).to_be_bytes()).as_flattened());
@@ -27,18 +27,19 @@ pub(crate) fn encode_letter(
     error: &str,
 ) -> Vec<u8> {
     let error: String = error.chars().take(ERROR_MAX).collect();
-    [&head(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
+    [&encode_header(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()]
+        .concat()
 }
 
-/// Also reads a dead letter that is sent again. Its time to live begins anew.
+/// Decodes a record. It also accepts a dead letter that is being resent, whose time to live then starts again.
 pub fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
-    split(created, bytes)
+    decode_with_rest(created, bytes)
         .map(|(record, rest)| if rest.is_empty() { record } else { Record { created: now, ..record } })
 }
 
-/// `None` if the bytes are no dead letter.
+/// Decodes a dead letter; `None` if the bytes are not a dead letter.
 pub fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
-    let (record, rest) = split(created, bytes)?;
+    let (record, rest) = decode_with_rest(created, bytes)?;
     let (time, error) = rest.split_first_chunk()?;
     Some(DeadLetter {
         id,
@@ -49,11 +50,11 @@ pub fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter
 }
 
 /// The order key of a record or a dead letter.
-pub(crate) fn key(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn decode_order_key(bytes: &[u8]) -> Option<u64> {
     bytes.strip_prefix(&[FORMAT])?.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-fn split(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
+fn decode_with_rest(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
     let (key, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
     let [data, fallback] =
         rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);

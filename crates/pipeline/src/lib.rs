@@ -1,4 +1,4 @@
-//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039, 0066, 0074).
+//! The state machine that buffers, batches and retries the records for a sink (ADR 0038, 0039, 0066, 0074).
 //!
 //! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
 //! A [`Consumer`] is such a driver for the records of a buffer in the Raft log, and is a pure machine too.
@@ -24,8 +24,8 @@ mod turns;
 pub use consumer::{Consumer, ConsumerEffect, ConsumerOptions};
 pub use dead_letters::DeadLetter;
 pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
-pub use options::{Capacity, Options, Order, SinkLimits};
-pub use overflow::LetterLimit;
+pub use options::{Capacity, KeyOrdering, Options, SinkLimits};
+pub use overflow::DeadLetterLimit;
 pub use record::{Outcome, Record, Time, order_key};
 pub use stats::{DELAY_BOUNDS_MS, OutcomeTimes, Stats};
-pub use turns::{StampOf, Turns};
+pub use turns::{CrossBufferOrder, StampReader};

@@ -1,4 +1,4 @@
-//! The steps of a record: buffer, batch, attempt, and its end.
+//! The life of a record in the pipeline: buffering, batching, attempts to send it, and its final outcome.
 
 mod outcomes;
 mod scan;
@@ -8,50 +8,51 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::{Epoch, Now};
 
-use crate::blame::Blame;
+use crate::blame::BadRecordDetector;
 use crate::dead_letters::{DeadLetter, DeadLetters};
-use crate::health::Health;
-use crate::options::{Capacity, Options, Order, SinkLimits};
+use crate::health::ReceiverHealth;
+use crate::options::{Capacity, KeyOrdering, Options, SinkLimits};
 use crate::record::{Record, Time};
 use crate::stats::Stats;
 use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
-use crate::turns::{Traffic, Turns};
-use scan::Scan;
+use crate::turns::{CrossBufferOrder, PipelineActivity};
+use scan::LookaheadScan;
 
-/// Only a batch of one record has more data.
+/// Maximum number of data bytes in a batch. Only a batch of a single record may be larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// A held record gives up its turn so long before it expires, or after half of a short time to live.
+/// A record held back for ordering is released this long before it expires, or after half of a short time to live.
 const TIME_TO_SEND_MS: u64 = 10_000;
-/// The cause of a drop that makes room.
+/// The reported cause when a record is dropped to make room in the buffer.
 pub const BUFFER_FULL: &str = "the buffer is full";
 const EXPIRED: &str = "the time to live is over";
 const SKIPPED: &str = "skipped by an operator";
 
-/// The records of one action on their way to its sink.
+/// Buffers, batches and retries the records of one action for its sink.
 pub struct Pipeline {
     options: Options,
     limits: SinkLimits,
-    /// Limits with other lanes. They apply when no batch is in flight.
+    /// New limits that change the lanes or the ordering. They take effect when no batch is in flight.
     next_limits: Option<SinkLimits>,
     streams: Streams,
-    /// By slot.
-    flights: BTreeMap<usize, Flight>,
-    /// The number of the held record whose copy is in flight. It is the only batch then.
+    /// The batches in flight, keyed by [`Batch::slot`].
+    flights: BTreeMap<usize, InflightBatch>,
+    /// The number of the held-back record whose copy is in flight as a test of the receiver. No other batch is in flight
+    /// then.
     trial: Option<u64>,
-    /// Number and weight of the records that wait or are in flight.
+    /// Count and memory in bytes of the records that wait or are in flight.
     count: u64,
     weight: u64,
-    /// The number of the record that an operator has given up.
+    /// The sequence number of the record that an operator has asked to skip.
     skipped: Option<u64>,
-    scan: Option<Scan>,
-    health: Health,
-    blame: Blame,
+    scan: Option<LookaheadScan>,
+    health: ReceiverHealth,
+    blame: BadRecordDetector,
     dead: DeadLetters,
     pub stats: Stats,
-    pub turns: Turns,
+    pub turns: CrossBufferOrder,
 }
 
-struct Flight {
+struct InflightBatch {
     /// The stream of the first record.
     stream: StreamId,
     numbers: Vec<u64>,
@@ -64,14 +65,17 @@ struct Flight {
 #[derive(Debug)]
 pub struct Batch {
     pub lane: usize,
-    /// No two batches in flight have the same. It is the lane, except for a parked key, which goes beside its lane.
+    /// Unique among the batches in flight. It equals the lane, except for a failing key that is sent separately from its
+    /// lane.
     pub slot: usize,
     pub records: Vec<Record>,
 }
 
 impl Batch {
-    /// A batch without records asks whether the receiver could take a good record now. [`crate::Outcome::Delivered`] means that it
-    /// has taken one on trial, and [`crate::Outcome::Skipped`] that it only answers.
+    /// Returns true for a batch without records: a health probe, which asks whether the receiver could take a good record
+    /// now.
+    /// [`crate::Outcome::Delivered`] means that it has accepted a test write, and [`crate::Outcome::Skipped`] that it only
+    /// answers.
     pub fn is_probe(&self) -> bool {
         self.records.is_empty()
     }
@@ -88,7 +92,7 @@ pub struct Effects {
 }
 
 impl Pipeline {
-    /// The seed decides the jitter.
+    /// Creates a pipeline. `seed` initialises the random jitter of the back-off.
     pub fn new(options: Options, limits: SinkLimits, seed: u64) -> Pipeline {
         Pipeline {
             options,
@@ -101,11 +105,11 @@ impl Pipeline {
             weight: 0,
             skipped: None,
             scan: None,
-            health: Health::new(seed),
-            blame: Blame::default(),
+            health: ReceiverHealth::new(seed),
+            blame: BadRecordDetector::default(),
             dead: DeadLetters::default(),
             stats: Stats::default(),
-            turns: Turns::default(),
+            turns: CrossBufferOrder::default(),
         }
     }
 
@@ -114,7 +118,7 @@ impl Pipeline {
         self.options = options;
         self.health.restart_back_off();
         self.streams.make_due(time.now);
-        self.dead.trim(self.dead_bytes_max());
+        self.dead.trim(self.dead_letter_bytes_max());
         self.make_room(out);
     }
 
@@ -124,14 +128,15 @@ impl Pipeline {
             Some(SinkLimits { lanes: limits.lanes.max(1), ..limits }).filter(|new| *new != self.limits);
     }
 
-    /// Takes a record. Its number is higher than those of all records that the machine has.
+    /// Adds a record. `number` must be higher than the numbers of all records in the pipeline.
     pub fn push(&mut self, number: u64, record: Record, time: Time, out: &mut Effects) {
         self.count += 1;
-        self.weight += record.weight();
-        if matches!(self.options.capacity, Capacity::Buffer(max) if record.weight() + STREAM_BYTES > max) {
+        self.weight += record.memory_bytes();
+        if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + STREAM_BYTES > max)
+        {
             return self.drop_record(number, record, "the record is larger than the buffer", out);
         }
-        if let Some(record) = self.turns.admit(number, record) {
+        if let Some(record) = self.turns.hold_or_pass(number, record) {
             self.enqueue(number, record, time);
         }
         self.make_room(out);
@@ -143,26 +148,28 @@ impl Pipeline {
 
     fn enqueue_in(&mut self, id: StreamId, number: u64, record: Record, time: Time) {
         let (size, batch_ms) = (self.batch_size(), self.options.batch_ms);
-        let goes_alone = self.limits.order == Order::ByKey && self.blame.is_known(record.key);
+        let goes_alone = self.limits.order == KeyOrdering::ByKey && self.blame.is_suspect_key(record.key);
         self.streams.edit(id, |stream| {
             stream.insert(number, record);
             match stream.phase {
                 Phase::Empty if goes_alone => stream.phase = Phase::Retrying(time.now),
-                Phase::Empty => stream.phase = Phase::Fresh(due(stream, size, batch_ms, time)),
-                Phase::Fresh(at) if is_full(stream, size) => stream.phase = Phase::Fresh(at.min(time.now)),
+                Phase::Empty => stream.phase = Phase::Fresh(next_batch_due(stream, size, batch_ms, time)),
+                Phase::Fresh(at) if has_full_batch(stream, size) => {
+                    stream.phase = Phase::Fresh(at.min(time.now))
+                }
                 _ => {}
             }
         });
     }
 
-    /// Drops expired records, and starts the batches that are due. It follows the other inputs, and [`Pipeline::wake_at`].
+    /// Drops expired records, and starts the batches that are due. Call it after other inputs, and at [`Pipeline::wake_at`].
     pub fn advance(&mut self, time: Time, out: &mut Effects) {
         if let Some(ttl_ms) = self.options.ttl_ms {
             self.drop_while(|_, (_, oldest)| time.age(oldest) >= ttl_ms, EXPIRED, out);
         }
         self.reject_skipped(time, out);
-        self.blame.sweep(time.now);
-        self.take_turns(time, out);
+        self.blame.remove_expired_keys(time.now);
+        self.release_held_records(time, out);
         out.batches.extend(self.continue_scan(time));
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
@@ -188,8 +195,8 @@ impl Pipeline {
         self.health.probe_at().filter(|_| self.count > 0)
     }
 
-    fn take_turns(&mut self, time: Time, out: &mut Effects) {
-        let traffic = Traffic {
+    fn release_held_records(&mut self, time: Time, out: &mut Effects) {
+        let traffic = PipelineActivity {
             answers: self.stats.delivered + self.stats.rejected,
             is_down: self.health.is_down(),
             age_max: self.held_ms_max(),
@@ -197,7 +204,7 @@ impl Pipeline {
         let released = self.turns.release(traffic, time);
         if let Some((number, record)) = released.delivered {
             self.stats.count_delivery(time.age(&record), time.epoch);
-            self.finish(number, &record, out);
+            self.finish_record(number, &record, out);
         }
         for (number, record) in released.to_send {
             self.enqueue(number, record, time);
@@ -209,23 +216,25 @@ impl Pipeline {
     }
 
     fn start_trial(&mut self, now: Now) -> Option<Batch> {
-        // During an outage the retries of other records try the receiver.
+        // During an outage the retries of other records already test the receiver.
         if !self.flights.is_empty() || (self.health.is_down() && self.count > self.turns.held_count()) {
             return None;
         }
         let (number, record) = self.turns.take_trial(now)?;
-        let lane = if self.limits.order == Order::ByLane { self.limits.lane_of(&record) } else { 0 };
+        let lane = if self.limits.order == KeyOrdering::ByLane { self.limits.lane_of(&record) } else { 0 };
         let (stream, oldest) = (self.limits.stream_of(&record), record.created);
-        self.flights.insert(lane, Flight { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
+        self.flights
+            .insert(lane, InflightBatch { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
         self.trial = Some(number);
         Some(Batch { lane, slot: lane, records: vec![record] })
     }
 
-    /// It does not cover the wait for a stuck buffer. The drivers advance each second while they have records.
+    /// The time for the next `advance`. Waits for a stuck buffer are not covered: drivers advance each second if they have
+    /// records.
     pub fn wake_at(&self, time: Time) -> Option<Now> {
         let expiry =
-            self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.oldest_waiting()?.1, ttl_ms)));
-        let overdue = self.held_ms_max().and_then(|ms| Some(time.when_aged(&self.turns.oldest()?.1, ms)));
+            self.options.ttl_ms.and_then(|ttl_ms| Some(time.time_at_age(&self.oldest_waiting()?.1, ttl_ms)));
+        let overdue = self.held_ms_max().and_then(|ms| Some(time.time_at_age(&self.turns.oldest()?.1, ms)));
         [expiry, overdue, self.probe_at(), self.next_batch(time.now).map(|(due, _)| due)]
             .into_iter()
             .flatten()
@@ -247,7 +256,7 @@ impl Pipeline {
         let [mut fresh, mut retry] =
             [&streams.fresh, &streams.retrying].map(|all| all.first().copied().filter(|_| has_lane));
         let parked = streams.parked.first().copied().filter(|_| parked_flights < lanes.div_ceil(2));
-        if self.limits.order == Order::ByKey {
+        if self.limits.order == KeyOrdering::ByKey {
             if streams.fresh.len() >= self.batch_size() {
                 fresh = fresh.map(|(due, stream)| (due.min(now), stream));
             }
@@ -255,20 +264,21 @@ impl Pipeline {
             let retries = || self.flights.values().filter(|flight| flight.is_retry).count();
             retry = retry.filter(|_| retries() < lanes.div_ceil(2));
         }
-        let (first_at, retry_at) = (self.health.allows_first_attempt_at(), self.health.allows_retry_at());
+        let (first_at, retry_at) = (self.health.earliest_first_attempt_at(), self.health.earliest_retry_at());
         let candidates = [(fresh, first_at), (retry, retry_at), (parked, retry_at)].into_iter();
         let timed = candidates
             .filter_map(|(next, allowed)| next.map(|(due, id)| (due.max(allowed).max(now), due, id)));
         timed.min().map(|(at, _, id)| (at, id))
     }
 
-    /// Moves the records of parked and known keys out of the next batch of a lane.
+    /// Moves the records of failing and suspect keys out of a lane's next batch into their own streams. True if any were
+    /// moved.
     fn park_records(&mut self, lane: StreamId, time: Time, out: &mut Effects) -> bool {
-        let is_lane = self.limits.order == Order::ByLane && matches!(lane, StreamId::Main(_));
+        let is_lane = self.limits.order == KeyOrdering::ByLane && matches!(lane, StreamId::Main(_));
         if !is_lane || (self.blame.is_empty() && !self.streams.has_parked_keys()) {
             return false;
         }
-        let records = self.streams.take_parked(lane, self.batch_size(), |key| self.blame.is_known(key));
+        let records = self.streams.take_parked(lane, self.batch_size(), |key| self.blame.is_suspect_key(key));
         let has_moved = !records.is_empty();
         for (number, record) in records {
             self.enqueue_in(StreamId::Parked(record.key), number, record, time);
@@ -292,10 +302,10 @@ impl Pipeline {
         };
         let is_retry = self.streams.edit(first, |stream| {
             let is_retry = matches!(stream.phase, Phase::Retrying(_));
-            while take(stream).is_some() && order == Order::ByLane {}
+            while take(stream).is_some() && order == KeyOrdering::ByLane {}
             is_retry
         });
-        if order == Order::ByKey && !is_retry && !self.health.is_down() {
+        if order == KeyOrdering::ByKey && !is_retry && !self.health.is_down() {
             while self
                 .streams
                 .fresh
@@ -305,11 +315,11 @@ impl Pipeline {
                 .is_some()
             {}
         }
-        self.launch(first, numbers, records, is_retry, time)
+        self.launch_batch(first, numbers, records, is_retry, time)
     }
 
-    /// Gives records a free slot. `first` is the stream of the first one.
-    fn launch(
+    /// Assigns a free slot to the records and returns their batch. `first` is the stream of the first record.
+    fn launch_batch(
         &mut self,
         first: StreamId,
         numbers: Vec<u64>,
@@ -322,19 +332,20 @@ impl Pipeline {
                 + from
         };
         let (lane, slot) = match (self.limits.order, first) {
-            (Order::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
-            (Order::ByLane, StreamId::Parked(_)) => {
+            (KeyOrdering::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
+            (KeyOrdering::ByLane, StreamId::Parked(_)) => {
                 (self.limits.lane_of(&records[0]), free_slot(self.limits.lanes))
             }
-            (Order::ByKey, _) => (free_slot(0), free_slot(0)),
+            (KeyOrdering::ByKey, _) => (free_slot(0), free_slot(0)),
         };
         let oldest = records.iter().map(|record| record.created).min().unwrap_or(time.epoch);
-        self.flights.insert(slot, Flight { stream: first, numbers, sent: time.now, oldest, is_retry });
-        self.health.note_batch(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
+        self.flights.insert(slot, InflightBatch { stream: first, numbers, sent: time.now, oldest, is_retry });
+        self.health.record_batch_sent(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
         Batch { lane, slot, records }
     }
 
-    /// Has the oldest record rejected with the next advance, or after its attempt if that fails. Returns false if there is none.
+    /// Marks the oldest record to be rejected at the next advance, or after its running attempt fails. False if there is
+    /// none.
     pub fn skip_oldest(&mut self) -> bool {
         let in_flight = self.flights.values().flat_map(|flight| flight.numbers.iter().copied());
         let oldest = in_flight.chain(self.oldest_waiting().map(|(number, _)| *number)).min();
@@ -351,7 +362,7 @@ impl Pipeline {
             let cause = last_error
                 .as_ref()
                 .map_or(SKIPPED.into(), |error| format!("{SKIPPED}; the last error was: {error}"));
-            self.finish(number, &record, out);
+            self.finish_record(number, &record, out);
             self.reject(record, cause, time, out);
             self.stats.last_error = last_error;
             self.health.restart_back_off();
@@ -360,15 +371,15 @@ impl Pipeline {
 
     fn reject(&mut self, record: Record, cause: String, time: Time, out: &mut Effects) {
         self.stats.rejected += 1;
-        self.stats.note_error(cause.clone(), time.epoch);
+        self.stats.record_error(cause.clone(), time.epoch);
         if self.options.keeps_dead_letters {
-            self.dead.add(record, cause, time.epoch, self.dead_bytes_max());
+            self.dead.add(record, cause, time.epoch, self.dead_letter_bytes_max());
         } else {
             out.failed.push((record, cause.into()));
         }
     }
 
-    fn dead_bytes_max(&self) -> u64 {
+    fn dead_letter_bytes_max(&self) -> u64 {
         self.options.capacity.bytes() / 4
     }
 
@@ -379,7 +390,7 @@ impl Pipeline {
         }
     }
 
-    /// Drops the waiting records with lower numbers.
+    /// Drops the waiting records whose numbers are lower than `number`.
     pub fn drop_before(&mut self, number: u64, cause: &'static str, out: &mut Effects) {
         self.drop_while(|_, oldest| oldest.0 < number, cause, out);
     }
@@ -413,13 +424,13 @@ impl Pipeline {
 
     fn drop_record(&mut self, number: u64, record: Record, cause: &'static str, out: &mut Effects) {
         self.stats.dropped += 1;
-        self.finish(number, &record, out);
+        self.finish_record(number, &record, out);
         out.failed.push((record, cause.into()));
     }
 
-    fn finish(&mut self, number: u64, record: &Record, out: &mut Effects) {
+    fn finish_record(&mut self, number: u64, record: &Record, out: &mut Effects) {
         self.count -= 1;
-        self.weight -= record.weight();
+        self.weight -= record.memory_bytes();
         self.turns.finish(number, record);
         out.finished.push(number);
     }
@@ -434,16 +445,16 @@ impl Pipeline {
         self.turns.rewind();
         (self.skipped, self.scan) = (None, None);
         self.count -= records.len() as u64;
-        self.weight -= records.iter().map(Record::weight).sum::<u64>();
+        self.weight -= records.iter().map(Record::memory_bytes).sum::<u64>();
         records
     }
 
-    /// Records that wait or are in flight.
+    /// Number of records that wait or are in flight.
     pub fn queued(&self) -> u64 {
         self.count
     }
 
-    /// Memory of these records.
+    /// Bytes of memory of the records that wait or are in flight.
     pub fn queued_bytes(&self) -> u64 {
         self.weight + self.streams.bytes() + self.turns.bytes()
     }
@@ -453,8 +464,9 @@ impl Pipeline {
         self.queued_bytes() + self.dead.bytes
     }
 
-    /// Free bytes of a window. The records behind a failure of their key leave the window to the others, up to three windows in all.
-    pub fn room(&self) -> u64 {
+    /// Free bytes in the read window. Records stuck behind a failure of their key do not count, up to three windows in
+    /// total.
+    pub fn free_window_bytes(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
         bytes
             .saturating_add(self.streams.stuck_bytes)
@@ -462,13 +474,13 @@ impl Pipeline {
             .saturating_sub(self.bytes())
     }
 
-    /// The most room that a record takes.
-    pub fn room_for(record: &Record) -> u64 {
-        record.weight() + STREAM_BYTES
+    /// Maximum number of bytes that a record takes in the buffer or read window.
+    pub fn bytes_needed_for(record: &Record) -> u64 {
+        record.memory_bytes() + STREAM_BYTES
     }
 
-    /// The creation of the oldest record that waits or is in flight.
-    pub fn oldest(&self) -> Option<Epoch> {
+    /// The creation time of the oldest record that waits or is in flight.
+    pub fn oldest_created_at(&self) -> Option<Epoch> {
         let waiting = self.oldest_waiting().map(|(_, record)| record.created);
         self.flights.values().map(|flight| flight.oldest).chain(waiting).min()
     }
@@ -478,7 +490,7 @@ impl Pipeline {
         self.health.failing_since
     }
 
-    /// The oldest is the first.
+    /// The dead letters, oldest first.
     pub fn dead_letters(&self) -> &VecDeque<DeadLetter> {
         &self.dead.letters
     }
@@ -488,12 +500,13 @@ impl Pipeline {
     }
 }
 
-fn is_full(stream: &Stream, batch_size: usize) -> bool {
+fn has_full_batch(stream: &Stream, batch_size: usize) -> bool {
     stream.count() >= stream.batch_max.unwrap_or(batch_size) || stream.data_bytes >= BATCH_BYTES_MAX
 }
 
-/// The time for the next batch of a stream. Records do not wait for a wall clock that was set back.
-fn due(stream: &Stream, batch_size: usize, batch_ms: u64, time: Time) -> Now {
-    let first = stream.first().filter(|first| !is_full(stream, batch_size) && first.created <= time.epoch);
-    first.map_or(time.now, |first| time.when_aged(first, batch_ms))
+/// The time at which a stream's next batch is due. If the wall clock was set back, the batch is due immediately.
+fn next_batch_due(stream: &Stream, batch_size: usize, batch_ms: u64, time: Time) -> Now {
+    let first =
+        stream.first().filter(|first| !has_full_batch(stream, batch_size) && first.created <= time.epoch);
+    first.map_or(time.now, |first| time.time_at_age(first, batch_ms))
 }

@@ -5,13 +5,13 @@ use crate::streams::StreamId;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// A batch leaves when it has so many records, or when its first one is `batch_ms` old.
+    /// A batch is sent when it has `batch_size` records, or when its first record is `batch_ms` old.
     pub batch_size: usize,
     pub batch_ms: u64,
     pub capacity: Capacity,
     /// A waiting record is dropped at this age.
     pub ttl_ms: Option<u64>,
-    /// Rejected records become dead letters instead of effects.
+    /// True if the pipeline keeps rejected records as dead letters, instead of returning them in [`crate::Effects::failed`].
     pub keeps_dead_letters: bool,
 }
 
@@ -20,7 +20,8 @@ pub struct Options {
 pub enum Capacity {
     /// The machine has the whole backlog, and drops its oldest records beyond the limit.
     Buffer(u64),
-    /// The backlog is stored elsewhere. The driver pushes only while there is room, and the machine drops nothing to make some.
+    /// The backlog is stored elsewhere. The driver pushes only while there is room, and the pipeline never drops records for
+    /// room.
     Window(u64),
 }
 
@@ -31,21 +32,21 @@ impl Capacity {
     }
 }
 
-/// The batches that a sink takes. The limits may change at any time.
+/// The limits on the batches that a sink accepts. They may change at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SinkLimits {
-    /// A pipeline has at most one batch in flight on each lane. Parked keys have up to half as many batches again.
+    /// Number of parallel lanes, each with at most one batch in flight. Isolated failing keys may add half as many batches.
     pub lanes: usize,
-    /// Most records in a batch.
+    /// Maximum number of records in a batch.
     pub batch_max: usize,
-    pub order: Order,
+    pub order: KeyOrdering,
 }
 
 /// The way in which records of one key stay in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// A key always takes the lane `key % lanes`. The sink keeps the order within a batch, and delivers no record behind one of the same
-    /// key that has to be repeated.
+pub enum KeyOrdering {
+    /// A key always uses the lane `key % lanes`. The sink keeps the order within a batch, and delivers no record after a
+    /// record of the same key that must be retried.
     ByLane,
     /// A key has one record in flight, on any lane. So the records of a batch may succeed in any order.
     ByKey,
@@ -54,8 +55,8 @@ pub enum Order {
 impl SinkLimits {
     pub(crate) fn stream_of(self, record: &Record) -> StreamId {
         StreamId::Main(match self.order {
-            Order::ByLane => self.lane_of(record) as u64,
-            Order::ByKey => record.key,
+            KeyOrdering::ByLane => self.lane_of(record) as u64,
+            KeyOrdering::ByKey => record.key,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use mqtt::{Epoch, Now};
 
-/// Memory of a record besides its bytes: its slot in a queue that is at least a third full.
+/// Memory overhead of a record in addition to its bytes: its slot in a queue that is at least one third full.
 const SLOT_BYTES: usize = 3 * size_of::<(u64, Record)>();
 
 /// One request, row or message for a sink.
@@ -11,9 +11,9 @@ pub struct Record {
     /// Records with the same key keep their order, see [`order_key`].
     pub key: u64,
     pub created: Epoch,
-    /// Only the sink reads it.
+    /// The encoded request, row or message. Only the sink interprets it.
     pub data: Box<[u8]>,
-    /// The input of the fallbacks, if there are any.
+    /// The input for the action's fallback actions; empty if there are none.
     pub fallback: Box<[u8]>,
 }
 
@@ -23,7 +23,7 @@ impl Record {
     }
 
     /// Bytes of memory. The allocator rounds a block up by an eighth on average.
-    pub fn weight(&self) -> u64 {
+    pub fn memory_bytes(&self) -> u64 {
         let bytes = self.data.len() + self.fallback.len();
         (SLOT_BYTES + bytes + bytes / 8) as u64
     }
@@ -33,7 +33,7 @@ impl Record {
 pub fn order_key(text: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = text.iter().fold(0xcbf2_9ce4_8422_2325, step);
-    // The low bits choose the lane, and are the weakest.
+    // Mix the high bits into the low bits, which choose the lane and are the weakest bits of FNV-1a.
     hash ^ (hash >> 32)
 }
 
@@ -41,23 +41,24 @@ pub fn order_key(text: &[u8]) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Delivered,
-    /// The receiver is away or busy. The record is repeated for as long as the buffer keeps it.
+    /// The receiver is unreachable or busy. The record is retried for as long as the buffer keeps it.
     Retry(String),
-    /// The fault may be that of the record. It is repeated, and rejected after 20 s in which the receiver has passed its probes or has
-    /// taken other records.
+    /// The record may be at fault. It is retried, and rejected after 20 s in which the receiver has passed its health probes
+    /// or has accepted other records.
     Failed(String),
     /// The fault usually concerns all records, and no probe shows it: a missing table or privilege, or a lock. The record is repeated,
     /// and rejected only after 20 s in which the receiver has taken other records.
     Blocked(String),
     /// The receiver will never take this record.
     Rejected(String),
-    /// The receiver will never take some record of this batch, and has taken none. The batch is halved.
+    /// The receiver will never accept some record of this batch, and has accepted none. The batch is halved to find that
+    /// record.
     BatchRejected(String),
     /// The attempt has ended before this record, which is sent again at once.
     Skipped,
 }
 
-/// Both clocks. Timers use the monotonic one; the age of a record has to survive a restart.
+/// The monotonic and the wall-clock time. Timers use the first; record ages use the second, to survive a restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Time {
     pub now: Now,
@@ -70,8 +71,8 @@ impl Time {
         self.epoch.0.saturating_sub(record.created.0)
     }
 
-    /// The time when a record has an age, at the earliest now.
-    pub(crate) fn when_aged(self, record: &Record, age_ms: u64) -> Now {
+    /// The time at which a record reaches the age `age_ms`, or now if it is already older.
+    pub(crate) fn time_at_age(self, record: &Record, age_ms: u64) -> Now {
         self.now.plus(age_ms.saturating_sub(self.age(record)))
     }
 }

@@ -1,36 +1,37 @@
-//! The records that have failed since the last delivery. If a probe cannot write, only their pattern tells an outage from bad records
-//! (ADR 0074).
+//! Tracks the records that have failed since the last delivery. If a health probe cannot write, only the pattern of these
+//! failures distinguishes an outage from bad records (ADR 0074).
 
 use std::collections::BTreeSet;
 
 use mqtt::Now;
 
-/// So many records in a row of one key are a run.
+/// Minimum number of consecutive failed or waiting records of one key that counts as a run, which may indicate an outage.
 const RUN_FROM: usize = 4;
-/// Fewer keys than these may have filled the window by their own fault, with good records of others behind them.
+/// With fewer failing keys than this, their own bad records may have filled the read window, hiding good records of other
+/// keys.
 const MANY_KEYS: usize = 10;
-/// The pause after a vain scan doubles between these times.
+/// Minimum and maximum pause after a scan without a delivery. The pause doubles after each such scan.
 const PAUSE_MS_MIN: u64 = 1_000;
 const PAUSE_MS_MAX: u64 = 60_000;
-/// Scans take at most one part in so many of the time. A receiver that recovers during one gets good records given up.
+/// Scans take at most 1/`SCAN_SHARE` of the time, because good records are given up if the receiver recovers during a scan.
 const SCAN_SHARE: u64 = 100;
 const SCAN_MS: u64 = 250;
 
-pub(crate) struct Stall {
+pub(crate) struct FailureStreak {
     pub since: Now,
-    /// Up to [`MANY_KEYS`] keys against which nothing has been proven.
+    /// Up to [`MANY_KEYS`] failing keys whose records have not been proven bad.
     keys: BTreeSet<u64>,
     has_run: bool,
-    /// As at the last failure: it was a time-out; further records could be read.
+    /// State at the last failure: whether it was a timeout (`is_slow`), and whether more records could be read (`has_room`).
     pub is_slow: bool,
     pub has_room: bool,
     pause_ms: u64,
     pub scan_at: Now,
 }
 
-impl Stall {
-    pub fn new(since: Now) -> Stall {
-        Stall {
+impl FailureStreak {
+    pub fn new(since: Now) -> FailureStreak {
+        FailureStreak {
             since,
             keys: BTreeSet::new(),
             has_run: false,
@@ -41,26 +42,27 @@ impl Stall {
         }
     }
 
-    /// So many records of a key have been given up or wait.
-    pub fn add(&mut self, key: u64, records: usize) {
+    /// Adds a failing key, of which `records` records have been given up or are waiting.
+    pub fn add_failing_key(&mut self, key: u64, records: usize) {
         if self.keys.len() < MANY_KEYS {
             self.keys.insert(key);
         }
         self.has_run |= records >= RUN_FROM;
     }
 
-    /// One device may send nothing but nonsense. Several seldom do so together, and nonsense seldom makes a receiver hang.
+    /// True if the failures suggest an outage: several devices seldom send only bad records, and those seldom cause
+    /// timeouts.
     pub fn looks_like_outage(&self) -> bool {
         let keys = self.keys.len();
         self.has_run && (keys > 1 || self.is_slow) && (self.has_room || keys >= MANY_KEYS)
     }
 
-    /// The time after which a scan tries no further record.
+    /// The maximum duration of a scan, after which it tries no further record.
     pub fn scan_ms_max(&self, now: Now) -> u64 {
         SCAN_MS.max(now.since(self.since) / SCAN_SHARE)
     }
 
-    pub fn note_vain_scan(&mut self, began: Now, now: Now) {
+    pub fn record_inconclusive_scan(&mut self, began: Now, now: Now) {
         self.scan_at = now.plus(self.pause_ms.max(SCAN_SHARE * now.since(began)));
         self.pause_ms = PAUSE_MS_MAX.min(2 * self.pause_ms);
     }

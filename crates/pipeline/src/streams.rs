@@ -1,10 +1,10 @@
-//! The waiting records. A *stream* is a sequence of them that keeps its order: those of a key, or of a lane.
+//! The waiting records. A *stream* is an ordered queue of records: either of one key, or of one lane.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mqtt::Now;
 
-use crate::blame::Suspicion;
+use crate::blame::RecordEvidence;
 use crate::record::Record;
 
 /// Memory of a stream with its entries in the indexes, whose nodes may be half empty.
@@ -12,9 +12,10 @@ pub(crate) const STREAM_BYTES: u64 = 2 * (size_of::<Stream>() as u64 + 72);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StreamId {
-    /// A lane or a key, by the order of the sink.
+    /// The stream of a lane or of a key, depending on the sink's [`crate::KeyOrdering`].
     Main(u64),
-    /// A key that has left its lane, so that the others go on. The stream has the oldest records of the key, and the lane may have more.
+    /// A failing key moved out of its lane, so other keys continue. This stream has its oldest records; the lane may have
+    /// more.
     Parked(u64),
 }
 
@@ -23,10 +24,10 @@ pub(crate) struct Streams {
     by_id: BTreeMap<StreamId, Stream>,
     /// The streams by the number of their first waiting record.
     by_age: BTreeMap<u64, StreamId>,
-    /// The streams that wait for a first attempt, and for a later one, by the time when it is due.
+    /// The streams that wait for a first attempt (`fresh`) or for a retry (`retrying`), ordered by due time.
     pub fresh: BTreeSet<(Now, StreamId)>,
     pub retrying: BTreeSet<(Now, StreamId)>,
-    /// The same for parked keys.
+    /// The streams of keys that were moved out of their lanes, ordered by due time.
     pub parked: BTreeSet<(Now, StreamId)>,
     parked_keys: BTreeSet<u64>,
     /// Memory of the records that wait behind a failure of their own key.
@@ -35,20 +36,20 @@ pub(crate) struct Streams {
 
 #[derive(Default)]
 pub(crate) struct Stream {
-    /// Records with their numbers.
+    /// The waiting records with their sequence numbers.
     waiting: VecDeque<(u64, Record)>,
-    /// Bytes of their data.
+    /// Total data bytes of the waiting records.
     pub data_bytes: usize,
     weight: u64,
     pub phase: Phase,
     /// Failed attempts in a row.
     pub failures: u32,
-    /// It is the stream of a key, and its last attempt has failed.
+    /// True if this is the stream of a single key, and its last attempt has failed.
     pub is_stuck: bool,
-    pub suspicion: Option<Box<Suspicion>>,
+    pub suspicion: Option<Box<RecordEvidence>>,
     /// The size of the next batch during the search for a bad record.
     pub batch_max: Option<usize>,
-    /// That size does not grow before the record with this number has ended.
+    /// `batch_max` does not grow until the record with this number is finished.
     pub search_until: u64,
 }
 
@@ -89,17 +90,17 @@ impl Streams {
             self.by_age.extend(first.map(|number| (number, id)));
         }
         if phase != old_phase {
-            if let Some((schedule, due)) = self.schedule(id, old_phase) {
+            if let Some((schedule, due)) = self.due_index_for(id, old_phase) {
                 schedule.remove(&(due, id));
             }
-            if let Some((schedule, due)) = self.schedule(id, phase) {
+            if let Some((schedule, due)) = self.due_index_for(id, phase) {
                 schedule.insert((due, id));
             }
         }
         result
     }
 
-    fn schedule(&mut self, id: StreamId, phase: Phase) -> Option<(&mut BTreeSet<(Now, StreamId)>, Now)> {
+    fn due_index_for(&mut self, id: StreamId, phase: Phase) -> Option<(&mut BTreeSet<(Now, StreamId)>, Now)> {
         match phase {
             Phase::Fresh(due) | Phase::Retrying(due) if matches!(id, StreamId::Parked(_)) => {
                 Some((&mut self.parked, due))
@@ -114,7 +115,7 @@ impl Streams {
         !self.parked_keys.is_empty()
     }
 
-    /// Takes the records of parked keys, and of the keys that pass a test, out of the next batch of a lane.
+    /// Removes from a lane's next batch the records of keys that have their own stream, or for which `must_park` is true.
     pub fn take_parked(
         &mut self,
         lane: StreamId,
@@ -144,12 +145,12 @@ impl Streams {
         self.edit(*self.by_age.first_key_value()?.1, Stream::pop)
     }
 
-    /// Memory besides that of the records.
+    /// Memory overhead of the streams, without their records.
     pub fn bytes(&self) -> u64 {
         self.by_id.len() as u64 * STREAM_BYTES
     }
 
-    /// Ends all waits for a batch to fill, and all back-offs.
+    /// Makes all streams due now: ends all waits for a batch to fill, and all back-offs.
     pub fn make_due(&mut self, now: Now) {
         for (due, id) in self.fresh.clone() {
             self.edit(id, |stream| stream.phase = Phase::Fresh(due.min(now)));
@@ -173,10 +174,10 @@ impl Stream {
         self.waiting.front().map(|(number, _)| *number)
     }
 
-    /// Adds a new record at the end, or one that has to be repeated at its old place.
+    /// Inserts a record in order of its number: a new record at the end, a record to be retried at its old position.
     pub fn insert(&mut self, number: u64, record: Record) {
         self.data_bytes += record.data.len();
-        self.weight += record.weight();
+        self.weight += record.memory_bytes();
         if self.waiting.capacity() == 0 {
             self.waiting.reserve_exact(1);
         }
@@ -187,21 +188,21 @@ impl Stream {
         }
     }
 
-    /// Takes the record that follows the one with this number.
-    pub fn take_behind(&mut self, number: u64) -> Option<(u64, Record)> {
+    /// Takes the record that follows the record with this number.
+    pub fn take_after(&mut self, number: u64) -> Option<(u64, Record)> {
         let taken = self.waiting.remove(self.waiting.partition_point(|other| other.0 <= number));
-        taken.inspect(|(_, record)| self.discount(record))
+        taken.inspect(|(_, record)| self.subtract_size(record))
     }
 
     pub fn pop(&mut self) -> Option<(u64, Record)> {
         if self.waiting.capacity() > 3 * self.waiting.len() {
             self.waiting.shrink_to(self.waiting.len() * 3 / 2);
         }
-        self.waiting.pop_front().inspect(|(_, record)| self.discount(record))
+        self.waiting.pop_front().inspect(|(_, record)| self.subtract_size(record))
     }
 
-    fn discount(&mut self, record: &Record) {
+    fn subtract_size(&mut self, record: &Record) {
         self.data_bytes -= record.data.len();
-        self.weight -= record.weight();
+        self.weight -= record.memory_bytes();
     }
 }

@@ -22,7 +22,7 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(order: Order, options: Options) -> Rig {
+    fn new(order: KeyOrdering, options: Options) -> Rig {
         let machine = Pipeline::new(options, SinkLimits { lanes: 4, batch_max: 100, order }, 7);
         Rig { machine, out: Effects::default(), now: 0, pushed: 0 }
     }
@@ -70,7 +70,7 @@ fn fail_if(fails: bool) -> Outcome {
 
 #[test]
 fn a_batch_leaves_by_its_size_its_bytes_or_its_time() {
-    let mut rig = Rig::new(Order::ByLane, OPTIONS);
+    let mut rig = Rig::new(KeyOrdering::ByLane, OPTIONS);
     (0..10).for_each(|n| rig.push(1, &n.to_string()));
     assert_eq!(rig.run(9, accept), ["01234567"]);
     assert_eq!(rig.run(1, accept), ["89"]);
@@ -80,7 +80,7 @@ fn a_batch_leaves_by_its_size_its_bytes_or_its_time() {
 
 #[test]
 fn a_batch_by_key_has_one_record_of_each_key() {
-    let mut rig = Rig::new(Order::ByKey, OPTIONS);
+    let mut rig = Rig::new(KeyOrdering::ByKey, OPTIONS);
     [(1, "a"), (1, "b"), (2, "X"), (1, "c"), (2, "Y")]
         .into_iter()
         .for_each(|(key, data)| rig.push(key, data));
@@ -89,7 +89,7 @@ fn a_batch_by_key_has_one_record_of_each_key() {
 
 #[test]
 fn a_rejected_batch_is_halved_until_the_bad_record_is_alone() {
-    let mut rig = Rig::new(Order::ByLane, OPTIONS);
+    let mut rig = Rig::new(KeyOrdering::ByLane, OPTIONS);
     "a ! c d e f g h".split(' ').for_each(|data| rig.push(1, data));
     let sent = rig.run(10, |batch| {
         if batch.contains('!') { Outcome::BatchRejected("23505".into()) } else { Outcome::Delivered }
@@ -101,7 +101,7 @@ fn a_rejected_batch_is_halved_until_the_bad_record_is_alone() {
 
 #[test]
 fn an_outage_costs_a_few_attempts_however_many_keys_wait() {
-    let mut rig = Rig::new(Order::ByKey, OPTIONS);
+    let mut rig = Rig::new(KeyOrdering::ByKey, OPTIONS);
     (0..5_000).for_each(|key| rig.push(key, "x"));
     assert!(rig.run(60_000, |_| fail_if(true)).len() < 100);
     rig.run(5_000, accept);
@@ -110,7 +110,7 @@ fn an_outage_costs_a_few_attempts_however_many_keys_wait() {
 
 #[test]
 fn a_blocked_record_is_rejected_only_while_others_succeed() {
-    let mut rig = Rig::new(Order::ByKey, OPTIONS);
+    let mut rig = Rig::new(KeyOrdering::ByKey, OPTIONS);
     let answer = |batch: &str| if batch == "!" { Outcome::Blocked("404".into()) } else { Outcome::Delivered };
     rig.push(1, "!");
     rig.push(1, "!");
@@ -132,7 +132,7 @@ fn a_blocked_record_is_rejected_only_while_others_succeed() {
 fn a_flapping_receiver_makes_no_dead_letter_even_of_a_record_that_is_always_unlucky() {
     let flaps: [fn(u64) -> bool; 2] = [|step| step % 7 == 0, |step| step % 2_000 < 300];
     for is_down in flaps {
-        let mut rig = Rig::new(Order::ByKey, Options { batch_size: 1, ..OPTIONS });
+        let mut rig = Rig::new(KeyOrdering::ByKey, Options { batch_size: 1, ..OPTIONS });
         rig.push(u64::MAX, "unlucky");
         for step in 0..20_000 {
             rig.push(step % 50, "x");
@@ -144,7 +144,7 @@ fn a_flapping_receiver_makes_no_dead_letter_even_of_a_record_that_is_always_unlu
 
 #[test]
 fn a_full_buffer_drops_its_oldest_records_but_none_for_one_that_can_never_fit() {
-    let mut rig = Rig::new(Order::ByKey, Options { capacity: Capacity::Buffer(10_000), ..OPTIONS });
+    let mut rig = Rig::new(KeyOrdering::ByKey, Options { capacity: Capacity::Buffer(10_000), ..OPTIONS });
     (0..100).for_each(|n| rig.push(n % 3, "x"));
     rig.push(1, &"x".repeat(10_000));
     assert!(rig.machine.queued() > 30);
@@ -154,7 +154,8 @@ fn a_full_buffer_drops_its_oldest_records_but_none_for_one_that_can_never_fit() 
 #[test]
 fn dead_letters_are_limited_by_number_and_by_their_share_of_the_memory() {
     for (capacity, kept) in [(1 << 30, 1_000), (40_000, 58)] {
-        let mut rig = Rig::new(Order::ByKey, Options { capacity: Capacity::Buffer(capacity), ..OPTIONS });
+        let mut rig =
+            Rig::new(KeyOrdering::ByKey, Options { capacity: Capacity::Buffer(capacity), ..OPTIONS });
         for _ in 0..1_100 {
             rig.push(1, "x");
             rig.run(10, |_| Outcome::Rejected("400".into()));
@@ -170,7 +171,7 @@ fn dead_letters_are_limited_by_number_and_by_their_share_of_the_memory() {
 
 #[test]
 fn a_record_expires_on_time_during_a_back_off() {
-    let mut rig = Rig::new(Order::ByKey, Options { ttl_ms: Some(45_000), ..OPTIONS });
+    let mut rig = Rig::new(KeyOrdering::ByKey, Options { ttl_ms: Some(45_000), ..OPTIONS });
     rig.push(1, "x");
     for (ms, failed) in [(44_999, 0), (1, 1)] {
         rig.run(ms, |_| fail_if(true));
@@ -180,7 +181,7 @@ fn a_record_expires_on_time_during_a_back_off() {
 
 /// A pipeline whose records have a stamp if their data is a number.
 fn taking_turns(capacity: Capacity) -> Rig {
-    let mut rig = Rig::new(Order::ByLane, Options { batch_size: 1, capacity, ..OPTIONS });
+    let mut rig = Rig::new(KeyOrdering::ByLane, Options { batch_size: 1, capacity, ..OPTIONS });
     rig.machine.turns.stamp_of = Some(|record| str::from_utf8(&record.data).ok()?.parse().ok());
     rig
 }
@@ -216,13 +217,13 @@ fn records_with_stamps_go_in_their_turn_and_by_their_stamps() {
         .for_each(|(key, data)| rig.push(*key, data));
     assert_eq!(rig.tick(1, &Outcome::Delivered), ["free"]);
     assert_eq!(Vec::from_iter(rig.machine.turns.held_keys(0)), [(1, 30)]);
-    assert!(!rig.machine.turns.grant(1, 9));
+    assert!(!rig.machine.turns.allow_release_until(1, 9));
     for (stamp, first, sent) in [(25, 10, &["10"][..]), (25, 20, &["20"]), (30, 30, &["30", "behind"])] {
-        assert_eq!(rig.machine.turns.first(1), Some(first));
-        assert!(rig.machine.turns.grant(1, stamp));
+        assert_eq!(rig.machine.turns.first_unfinished_stamp(1), Some(first));
+        assert!(rig.machine.turns.allow_release_until(1, stamp));
         assert_eq!(rig.tick(1, &Outcome::Delivered), sent);
     }
-    assert_eq!((rig.machine.turns.first(1), rig.machine.bytes()), (None, 0));
+    assert_eq!((rig.machine.turns.first_unfinished_stamp(1), rig.machine.bytes()), (None, 0));
 }
 
 #[test]
@@ -230,9 +231,9 @@ fn held_records_are_dropped_and_taken_like_others() {
     let mut rig = taking_turns(OPTIONS.capacity);
     [(1, "10"), (2, "a"), (1, "20"), (2, "b")].iter().for_each(|(key, data)| rig.push(*key, data));
     rig.machine.drop_before(3, BUFFER_FULL, &mut rig.out);
-    assert_eq!((&rig.out.finished[..], rig.machine.turns.first(1)), (&[1, 2][..], Some(20)));
+    assert_eq!((&rig.out.finished[..], rig.machine.turns.first_unfinished_stamp(1)), (&[1, 2][..], Some(20)));
     assert_eq!(Vec::from_iter(rig.machine.take_waiting().iter().map(|record| record.key)), [1, 2]);
-    assert_eq!((rig.machine.turns.first(1), rig.machine.bytes()), (None, 0));
+    assert_eq!((rig.machine.turns.first_unfinished_stamp(1), rig.machine.bytes()), (None, 0));
 }
 
 #[test]
@@ -245,7 +246,7 @@ fn a_record_gives_up_its_turn_while_the_receiver_takes_others() {
     }
     rig.push(3, "20");
     assert_eq!(rig.tick(3, &Outcome::Delivered), ["10"]);
-    assert_eq!(rig.machine.turns.take_overdue(), 1);
+    assert_eq!(rig.machine.turns.take_overdue_count(), 1);
 }
 
 #[test]
@@ -256,7 +257,7 @@ fn records_behind_a_stuck_buffer_go_once_even_without_other_traffic() {
         [(1, "10"), (5, "20"), (9, "30")].iter().for_each(|(key, data)| rig.push(*key, data));
         assert_eq!(rig.tick(20, &Outcome::Delivered), [""; 0]);
         assert_eq!(rig.tick(11, &Outcome::Delivered), ["10", "20", "30"]);
-        assert_eq!((rig.machine.stats.delivered, rig.machine.turns.take_overdue()), (3, 3));
+        assert_eq!((rig.machine.stats.delivered, rig.machine.turns.take_overdue_count()), (3, 3));
         assert_eq!((rig.machine.bytes(), rig.machine.turns.ignores_horizons), (0, is_beyond_horizon));
     }
 }
@@ -267,7 +268,7 @@ fn an_outage_ends_no_wait_and_an_early_trial_follows_again_in_its_turn() {
     [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
     assert_eq!(rig.tick(140, &Outcome::Retry("away".into())), ["10"; 3]);
     assert_eq!(rig.tick(6, &Outcome::Delivered), ["10"]);
-    assert!(rig.machine.turns.grant(1, 10) && rig.machine.turns.grant(5, 20));
+    assert!(rig.machine.turns.allow_release_until(1, 10) && rig.machine.turns.allow_release_until(5, 20));
     assert_eq!(rig.tick(1, &Outcome::Delivered), ["10", "20"]);
     assert_eq!((rig.machine.stats.delivered, rig.machine.bytes()), (2, 0));
 }
@@ -278,11 +279,11 @@ fn a_buffer_that_works_off_a_backlog_has_a_minute() {
     rig.push(0, "1");
     (1..100).for_each(|key| rig.push(key, "2"));
     for key in 1..64 {
-        rig.machine.turns.grant(key, 2);
+        rig.machine.turns.allow_release_until(key, 2);
         assert_eq!(rig.tick(1, &Outcome::Delivered), ["2"]);
     }
     for key in 64..68 {
-        rig.machine.turns.grant(key, 2);
+        rig.machine.turns.allow_release_until(key, 2);
         rig.tick(1, &Outcome::Delivered);
     }
     assert_eq!((rig.machine.queued(), rig.machine.turns.ignores_horizons), (0, false));
@@ -299,7 +300,7 @@ fn a_held_record_goes_before_it_expires() {
         );
         [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
         assert_eq!(rig.tick(45, &Outcome::Delivered), ["10", "20"], "{ttl_ms}");
-        assert_eq!((rig.machine.stats.dropped, rig.machine.turns.take_overdue()), (0, 2));
+        assert_eq!((rig.machine.stats.dropped, rig.machine.turns.take_overdue_count()), (0, 2));
     }
 }
 
@@ -311,17 +312,18 @@ fn reconnect(rounds: u64, events: u64) -> (Vec<u64>, u64) {
         for stamp in (round * events..(round + 1) * events).filter(|_| round < rounds) {
             rigs[stamp as usize % 2].push(1, &stamp.to_string());
         }
-        let limits = [1, 0].map(|other| rigs[other].machine.turns.first(1).unwrap_or(u64::MAX));
+        let limits =
+            [1, 0].map(|other| rigs[other].machine.turns.first_unfinished_stamp(1).unwrap_or(u64::MAX));
         for (rig, limit) in rigs.iter_mut().zip(limits) {
             backlog = backlog.max(rig.machine.queued());
-            rig.machine.turns.grant(1, limit);
+            rig.machine.turns.allow_release_until(1, limit);
             rig.machine.advance(rig.time(), &mut rig.out);
             arrived.extend(
                 rig.run_with_started(100, &Outcome::Delivered).iter().map(|it| it.parse::<u64>().unwrap()),
             );
         }
     }
-    let overdue: u64 = rigs.iter_mut().map(|rig| rig.machine.turns.take_overdue()).sum();
+    let overdue: u64 = rigs.iter_mut().map(|rig| rig.machine.turns.take_overdue_count()).sum();
     assert_eq!((arrived.len() as u64, overdue == 0), (rounds * events, arrived.is_sorted()));
     (arrived, backlog)
 }

@@ -1,13 +1,14 @@
-//! Ends the process if a thread panics that the node cannot do without.
+//! Aborts the process if an essential thread panics.
 
-/// Aborts the process if it is dropped by a panic. Without one of its shards, or without its control thread, a node would lose
-/// clients and messages unnoticed. A service manager restarts a process that has ended. The panic is in the log.
+/// A guard that aborts the process if it is dropped during a panic. A node without one of its shard threads or its control
+/// thread would silently lose clients and messages, while a service manager restarts an aborted process. The panic is
+/// logged.
 pub struct AbortOnPanic;
 
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            crate::log::end();
+            crate::log::flush_and_stop();
             std::process::abort();
         }
     }

@@ -60,7 +60,7 @@ pub fn release_free_memory() {
 /// Interval at which a thread returns its freed memory. Only the thread that has allocated a block can return it.
 pub const RELEASE_EVERY: Duration = Duration::from_secs(5);
 
-/// Returns the freed memory of the thread that polls it, again and again.
+/// Periodically returns the freed memory of the polling thread to the operating system.
 pub async fn release_periodically() {
     loop {
         tokio::time::sleep(RELEASE_EVERY).await;
@@ -68,7 +68,7 @@ pub async fn release_periodically() {
     }
 }
 
-/// Returns the memory that libraries in C have freed, on any thread. They use the allocator of libc, for example for the keys of TLS.
+/// Returns memory that C libraries have freed on any thread to the system. They use libc's allocator, e.g. for TLS keys.
 #[allow(unsafe_code, reason = "a function of the allocator, which may be called at any time")]
 pub fn release_free_memory_of_libc() {
     #[cfg(target_env = "gnu")]

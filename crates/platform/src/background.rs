@@ -1,27 +1,28 @@
-//! Threads whose work must not delay the messages of connected clients where processors are short (ADR 0022).
+//! Low-priority threads, whose work must not delay the messages of connected clients when CPU is scarce (ADR 0022).
 //!
-//! A low priority alone does not do that: the kernel gives such a thread its share in pieces of a whole tick, which has up to 10 ms.
-//! So the thread also offers its processor between the steps of its work.
+//! A low priority alone is not enough: the kernel runs such a thread for a whole scheduler tick, which is up to 10 ms. So
+//! the thread also yields the CPU between the steps of its work.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// A tenth of the time of a processor that others want too.
+/// The nice value of background threads. It gives them about a tenth of a contended CPU.
 const NICE: i32 = 10;
-/// Time of work after which the processor is offered.
+/// Working time after which a background thread yields the CPU.
 const SLICE: Duration = Duration::from_micros(150);
 
 thread_local! {
     static HAS_ENTERED: Cell<bool> = const { Cell::new(false) };
-    /// The time of the first step since this thread has slept or has offered its processor.
+    /// The time of the first work step since this thread last slept or yielded the CPU.
     static BUSY_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Makes the calling thread such a thread. If the system refuses, it runs as before.
+/// Makes the calling thread a low-priority background thread. If the system refuses, its priority is unchanged.
 #[allow(unsafe_code, reason = "no safe library has this system call")]
-pub fn enter() {
+pub fn lower_thread_priority() {
     HAS_ENTERED.set(true);
-    // A batch thread that wakes up interrupts no other. An offer costs the rest of the slice, so that has to be short. Linux before 6.12 ignores its length.
+    // A `SCHED_BATCH` thread does not preempt others when it wakes. A yield forfeits the rest of the time slice, so the
+    // slice must be short. Linux before 6.12 ignores the slice length.
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
         sched_policy: libc::SCHED_BATCH as u32,
@@ -36,13 +37,13 @@ pub fn enter() {
     unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
 }
 
-/// Notes that the thread has slept.
-pub fn woke_up() {
+/// Records that the thread has just woken up, which restarts its time slice.
+pub fn record_wake_up() {
     BUSY_SINCE.set(None);
 }
 
-/// Called before each step of the work: lets other threads run if this one has been busy for a while.
-pub fn give_way() {
+/// Yields the CPU if the calling thread has been busy for a whole time slice. Call it before each step of work.
+pub fn yield_if_busy() {
     let now = Instant::now();
     match BUSY_SINCE.get() {
         None => BUSY_SINCE.set(Some(now)),
@@ -54,13 +55,13 @@ pub fn give_way() {
     }
 }
 
-/// Runs a task. On such a thread each poll is a step.
-pub fn in_steps<T>(task: impl Future<Output = T>) -> impl Future<Output = T> {
-    // An `async fn` would hold the task twice.
+/// Wraps a task so that, on a background thread, it yields the CPU before a poll once its time slice is used up.
+pub fn with_cpu_yields<T>(task: impl Future<Output = T>) -> impl Future<Output = T> {
+    // An `async fn` would store the task twice in its future.
     let mut task = Box::pin(task);
     std::future::poll_fn(move |context| {
         if HAS_ENTERED.get() {
-            give_way();
+            yield_if_busy();
         }
         task.as_mut().poll(context)
     })
@@ -76,7 +77,7 @@ mod tests {
     fn only_the_calling_thread_gets_a_low_priority() {
         let before = getpriority_process(None).unwrap();
         let other = std::thread::spawn(|| {
-            enter();
+            lower_thread_priority();
             getpriority_process(None).unwrap()
         });
         assert!(other.join().unwrap() >= NICE);

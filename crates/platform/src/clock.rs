@@ -1,4 +1,4 @@
-//! The clocks of a node: monotonic time, wall-clock time, and stamps that order writes.
+//! The clocks of a node: monotonic time, wall-clock time, and hybrid logical timestamps (stamps) that order writes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -21,7 +21,7 @@ impl Clock {
         clock
     }
 
-    /// Changes the id of the node in later stamps.
+    /// Sets the node id that future timestamps carry.
     pub fn set_node(&self, node: NodeId) {
         let mut head = [0; 8];
         head.copy_from_slice(&node.0[..8]);
@@ -30,7 +30,7 @@ impl Clock {
 
     /// Returns the milliseconds since the start of the process.
     pub fn now(&self) -> Now {
-        // Start at one: some callers use zero for "never".
+        // Start at 1, because some callers use 0 for "never".
         Now(self.started.elapsed().as_millis() as u64 + 1)
     }
 
@@ -40,7 +40,7 @@ impl Clock {
         Epoch(since.map_or(0, |d| d.as_millis() as u64))
     }
 
-    /// Returns both times in the form that `cluster` takes.
+    /// Returns the monotonic time and the wall-clock time as the type that the `cluster` crate uses.
     pub fn cluster_now(&self) -> cluster::Now {
         cluster::Now::new(self.now().0, Clock::epoch().0)
     }
@@ -57,7 +57,7 @@ impl Clock {
         Stamp { time: wall.max(last + 1), node: self.node.load(Ordering::Relaxed) }
     }
 
-    /// Makes later stamps greater than this one of another node, unless that node's clock is ahead by more than a minute.
+    /// Makes future timestamps greater than `stamp` from another node, unless that node's clock is over a minute ahead.
     pub fn observe(&self, stamp: Stamp, epoch: Epoch) {
         if stamp.unix_millis() <= epoch.0 + cluster::replica::SKEW_MAX {
             self.last.fetch_max(stamp.time, Ordering::Relaxed);

@@ -15,16 +15,16 @@ use store::{Durability, Space, Store, StoreError};
 use crate::allocator::release_free_memory;
 use crate::histogram::Histogram;
 use crate::inbox::{self, Inbox, Sender, Wake};
-pub use retained_log::{InMemory, RetainedChange, RetainedLog};
-use retained_log::{Queue, keep_last};
+pub use retained_log::{RetainedChange, RetainedInMemory, RetainedLog};
+use retained_log::{RetainedChangeQueue, keep_last_per_key};
 
 /// Interval between two syncs: a power cut can lose the writes of that time, unless the caller has asked for a sync.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// Most records in one commit.
+/// Maximum number of records in one commit.
 const COMMIT_MAX: usize = 10_000;
 /// Pause before a failed commit is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Bytes of committed records that may wait for the next sync. More of them start it earlier.
+/// Maximum bytes of committed records that wait for the next periodic sync. Above this limit the sync starts early.
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Longest pause between syncs of a failing disk. Each attempt writes the same records again.
 const SYNC_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -65,7 +65,7 @@ impl Change {
     }
 }
 
-enum Job {
+enum DiskJob {
     Write(Write),
     Written(Callback),
     Sync(Callback),
@@ -76,8 +76,8 @@ enum Job {
 /// Handle for threads that write; cheap to clone.
 #[derive(Clone)]
 pub struct Disk {
-    jobs: Sender<Job>,
-    status: Arc<Status>,
+    jobs: Sender<DiskJob>,
+    status: Arc<DiskThreadState>,
 }
 
 /// The running disk thread.
@@ -86,9 +86,9 @@ pub struct DiskThread {
     thread: JoinHandle<()>,
 }
 
-/// Starts the thread over an open store.
+/// Starts the disk thread for an open store.
 pub fn start(store: Store) -> std::io::Result<DiskThread> {
-    let status = Arc::new(Status::default());
+    let status = Arc::new(DiskThreadState::default());
     let (jobs, inbox) = inbox::inbox(Box::new(status.clone()));
     let disk = Disk { jobs, status: status.clone() };
     let thread =
@@ -107,10 +107,11 @@ impl DiskThread {
         self.stop_by(Instant::now() + LAST_CHECKPOINT_MAX);
     }
 
-    /// The same, with a deadline for the last checkpoint of retained messages. The next start repeats an incomplete one.
+    /// Like [`DiskThread::stop`], with a deadline for the last retained-message checkpoint. The next start repeats an
+    /// incomplete one.
     pub fn stop_by(self, deadline: Instant) {
         self.disk.status.is_stopping.store(true, Ordering::Relaxed);
-        self.disk.jobs.send(Job::Stop(deadline));
+        self.disk.jobs.send(DiskJob::Stop(deadline));
         let _ = self.thread.join();
     }
 }
@@ -119,12 +120,12 @@ impl Disk {
     /// Queues a change. Changes from one thread are committed in their order.
     pub fn write(&self, write: Write) {
         let bytes = write.change.bytes();
-        self.jobs.send_sized(Job::Write(write), bytes);
+        self.jobs.send_sized(DiskJob::Write(write), bytes);
     }
 
-    /// Hands the log of retained messages to the thread, before their first change.
-    pub fn attach(&self, log: RetainedLog) {
-        self.jobs.send(Job::Attach(Box::new(log)));
+    /// Passes the log of retained messages to the disk thread. Call it before the first change of a retained message.
+    pub fn attach_retained_log(&self, log: RetainedLog) {
+        self.jobs.send(DiskJob::Attach(Box::new(log)));
     }
 
     /// Queues a change of a retained message without waking the thread. It is committed with the next job.
@@ -139,7 +140,7 @@ impl Disk {
         }
     }
 
-    /// Empties the log of retained messages. The caller removes those in the record store.
+    /// Empties the log of retained messages. The caller must remove the retained messages in the record store.
     pub fn clear_retained_log(&self) {
         self.status.retained.clear_log();
         self.status.wake();
@@ -147,12 +148,12 @@ impl Disk {
 
     /// Calls `done` when all changes that this thread has queued before are committed.
     pub fn when_written(&self, done: Callback) {
-        self.jobs.send(Job::Written(done));
+        self.jobs.send(DiskJob::Written(done));
     }
 
     /// Calls `done` when all changes that this thread has queued before are synced, and so survive a power cut.
     pub fn sync(&self, done: Callback) {
-        self.jobs.send(Job::Sync(done));
+        self.jobs.send(DiskJob::Sync(done));
     }
 
     /// True while commits fail.
@@ -191,35 +192,35 @@ struct Batch {
     on_written: Vec<Callback>,
     /// Called when the changes are synced.
     on_synced: Vec<Callback>,
-    /// The thread ends after this batch and a checkpoint, which has this deadline.
+    /// If set, the thread stops after this batch and a final checkpoint. The value is the deadline of that checkpoint.
     stop: Option<Instant>,
 }
 
 impl Batch {
     /// Adds all queued jobs.
-    fn take(
+    fn take_queued_jobs(
         &mut self,
-        inbox: &Inbox<Job>,
-        jobs: &mut Vec<Job>,
+        inbox: &Inbox<DiskJob>,
+        jobs: &mut Vec<DiskJob>,
         log: &mut Option<RetainedLog>,
-        status: &Status,
+        status: &DiskThreadState,
     ) {
         inbox.take(jobs);
         for job in jobs.drain(..) {
             match job {
-                Job::Write(mut write) => {
+                DiskJob::Write(mut write) => {
                     self.on_written.extend(write.done.take());
                     self.writes.push(write);
                 }
-                Job::Written(done) => self.on_written.push(done),
-                Job::Sync(done) => self.on_synced.push(done),
-                Job::Attach(new) => *log = Some(*new),
-                Job::Stop(deadline) => self.stop = Some(deadline),
+                DiskJob::Written(done) => self.on_written.push(done),
+                DiskJob::Sync(done) => self.on_synced.push(done),
+                DiskJob::Attach(new) => *log = Some(*new),
+                DiskJob::Stop(deadline) => self.stop = Some(deadline),
             }
         }
-        // After the jobs, so that no callback is taken without the retained messages that it waits for.
+        // Take the retained changes after the jobs, so that no callback is taken without the changes that it waits for.
         if let Some(log) = log {
-            log.take(&status.retained);
+            log.take_queued_changes(&status.retained);
         }
         if self.writes.len() > COMMIT_MAX {
             self.compact();
@@ -235,7 +236,7 @@ impl Batch {
 /// Keeps only the last change of each record, and returns the remaining bytes. Otherwise changes of the same record would pile
 /// up while the disk fails or is too slow.
 fn compact(writes: &mut Vec<Write>) -> usize {
-    keep_last(writes, |write| (write.space.clone(), write.change.key()));
+    keep_last_per_key(writes, |write| (write.space.clone(), write.change.key()));
     writes.iter().map(|write| write.change.bytes()).sum()
 }
 
@@ -244,19 +245,19 @@ fn compact(writes: &mut Vec<Write>) -> usize {
 /// Linux reports a failed write-back only once, and then treats the lost pages as written: the next sync succeeds without them.
 /// So after any error the changes are committed again before the next sync.
 #[derive(Default)]
-struct Unsynced {
+struct UnsyncedWrites {
     /// Changes in the order of their commits.
     writes: Vec<Write>,
     bytes: usize,
-    /// An error has occurred since they were committed.
+    /// An I/O error has occurred since `writes` were committed, so they must be committed again.
     may_be_lost: bool,
     /// Number of syncs that have failed since the last success.
     failures: u32,
-    /// It keeps track of its own changes.
+    /// The log of retained messages, which tracks its own unsynced changes.
     log: Option<RetainedLog>,
 }
 
-impl Unsynced {
+impl UnsyncedWrites {
     fn add(&mut self, writes: Vec<Write>) {
         self.bytes += writes.iter().map(|write| write.change.bytes() + size_of::<Write>()).sum::<usize>();
         self.writes.extend(writes);
@@ -279,14 +280,14 @@ impl Unsynced {
     }
 
     /// Syncs all committed changes.
-    fn sync(&mut self, store: &Store, status: &Status) -> Result<(), StoreError> {
+    fn sync(&mut self, store: &Store, status: &DiskThreadState) -> Result<(), StoreError> {
         let began = Instant::now();
         let logged = self.log.as_mut().map_or(Ok(()), RetainedLog::sync);
         let synced = self.commit_again(store).and_then(|()| store.sync()).and(logged);
         status.sync_times.lock().observe(began.elapsed(), 1);
         match &synced {
             Ok(()) => {
-                *self = Unsynced { log: self.log.take(), ..Unsynced::default() };
+                *self = UnsyncedWrites { log: self.log.take(), ..UnsyncedWrites::default() };
                 self.log.iter_mut().for_each(RetainedLog::end_checkpoint);
             }
             Err(error) => {
@@ -312,15 +313,15 @@ impl Unsynced {
         Ok(())
     }
 
-    /// Returns whether a checkpoint can go on. It waits while syncs fail, because its records would pile up here.
+    /// Returns whether a checkpoint has records to copy now. It pauses while syncs fail, or unsynced records would pile up.
     fn is_copying(&self) -> bool {
         self.failures == 0 && self.log.as_ref().is_some_and(RetainedLog::is_copying)
     }
 
     /// Commits the next records of a checkpoint.
-    fn copy(&mut self, store: &Store) {
+    fn copy_checkpoint_records(&mut self, store: &Store) {
         let Some(mut log) = self.log.take() else { return };
-        log.copy(|space, records| {
+        log.copy_next_records(|space, records| {
             let put =
                 |(key, value)| Write { space: space.clone(), change: Change::Put { key, value }, done: None };
             let writes: Vec<Write> = records.into_iter().map(put).collect();
@@ -331,11 +332,11 @@ impl Unsynced {
         self.log = Some(log);
     }
 
-    /// Moves all retained messages to the record store, where earlier releases find them too. Their log is synced.
-    fn last_checkpoint(&mut self, store: &Store, status: &Status, deadline: Instant) {
+    /// Moves all retained messages to the record store, where earlier releases can read them. Their log is already synced.
+    fn run_final_checkpoint(&mut self, store: &Store, status: &DiskThreadState, deadline: Instant) {
         self.log.iter_mut().for_each(RetainedLog::begin_checkpoint);
         while self.is_copying() {
-            self.copy(store);
+            self.copy_checkpoint_records(store);
             let is_due = !self.is_copying() || self.sync_interval().is_zero();
             if (is_due && self.sync(store, status).is_err()) || Instant::now() >= deadline {
                 break;
@@ -349,10 +350,10 @@ impl Unsynced {
     }
 }
 
-fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
+fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
     let mut jobs = Vec::new();
     let mut synced_at = Instant::now();
-    let mut unsynced = Unsynced::default();
+    let mut unsynced = UnsyncedWrites::default();
     let mut store_has_caches = false;
     let mut on_synced: Vec<Callback> = Vec::new();
     loop {
@@ -360,12 +361,13 @@ fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
             status.wait(SYNC_EVERY);
         }
         let mut batch = Batch::default();
-        batch.take(inbox, &mut jobs, &mut unsynced.log, status);
-        let is_idle = batch.writes.is_empty() && !unsynced.log.as_ref().is_some_and(RetainedLog::has_taken);
+        batch.take_queued_jobs(inbox, &mut jobs, &mut unsynced.log, status);
+        let is_idle =
+            batch.writes.is_empty() && !unsynced.log.as_ref().is_some_and(RetainedLog::has_changes_to_append);
         if is_idle || commit(store, &mut batch, &mut unsynced, inbox, status) {
             store_has_caches |= !is_idle;
             unsynced.add(batch.writes);
-            inbox::wake_once(|| batch.on_written.into_iter().for_each(|done| done()));
+            inbox::defer_wake_ups(|| batch.on_written.into_iter().for_each(|done| done()));
         }
         let stop = batch.stop.is_some();
         on_synced.append(&mut batch.on_synced);
@@ -388,14 +390,14 @@ fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
         }
         if let Some(deadline) = batch.stop {
             if unsynced.failures == 0 {
-                unsynced.last_checkpoint(store, status, deadline);
+                unsynced.run_final_checkpoint(store, status, deadline);
             }
             return;
         }
-        // Removals of records bypass the log. A checkpoint begins, copies and ends in different rounds, so that those that were
-        // queued before each of these steps are committed before the next.
+        // Removals of records bypass the log. A checkpoint begins, copies and ends in separate loop iterations, so that the
+        // removals queued before each of these steps are committed before the next step.
         if unsynced.is_copying() {
-            unsynced.copy(store);
+            unsynced.copy_checkpoint_records(store);
             store_has_caches = true;
         } else if let Some(log) = unsynced.log.as_mut().filter(|log| log.is_checkpoint_due()) {
             log.begin_checkpoint();
@@ -410,23 +412,23 @@ fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
     }
 }
 
-/// Retries until the batch is committed: acknowledgements wait for it, and a disk that is full for a while must not cost
-/// accepted messages. Returns `false` if the node stops first and the batch is lost.
+/// Retries until the batch is committed: acknowledgements wait for it, and a temporarily full disk must not lose accepted
+/// messages. Returns `false` if the node stops first and the batch is lost.
 fn commit(
     store: &Store,
     batch: &mut Batch,
-    unsynced: &mut Unsynced,
-    inbox: &Inbox<Job>,
-    status: &Status,
+    unsynced: &mut UnsyncedWrites,
+    inbox: &Inbox<DiskJob>,
+    status: &DiskThreadState,
 ) -> bool {
-    let attempt = |batch: &Batch, unsynced: &mut Unsynced| {
+    let attempt = |batch: &Batch, unsynced: &mut UnsyncedWrites| {
         unsynced.log.as_mut().map_or(Ok(()), RetainedLog::append)?;
         // Commit in parts: a disk that was full may have space for some of the records.
         let committed = batch.writes.chunks(COMMIT_MAX).try_for_each(|some| try_commit(store, some));
         committed.inspect_err(|_| unsynced.may_be_lost = true)
     };
     while let Err(error) = attempt(batch, unsynced) {
-        let records = batch.writes.len() + unsynced.log.as_ref().map_or(0, RetainedLog::taken);
+        let records = batch.writes.len() + unsynced.log.as_ref().map_or(0, RetainedLog::pending_change_count);
         if status.is_stopping.load(Ordering::Relaxed) {
             tracing::error!(%error, records, "records are lost: the disk failed until the node stopped. None of them was acknowledged");
             return false;
@@ -436,7 +438,7 @@ fn commit(
         }
         *status.write_error.lock() = Some(error.to_string());
         status.sleep(RETRY_AFTER);
-        batch.take(inbox, &mut Vec::new(), &mut unsynced.log, status);
+        batch.take_queued_jobs(inbox, &mut Vec::new(), &mut unsynced.log, status);
         let retained = unsynced.log.as_mut().map_or(0, RetainedLog::compact);
         status.bytes_stuck.store(batch.compact() + retained, Ordering::Relaxed);
     }
@@ -461,10 +463,10 @@ fn try_commit(store: &Store, writes: &[Write]) -> Result<(), StoreError> {
 
 /// State that the disk thread shares with its users, and the signal that wakes it.
 #[derive(Default)]
-struct Status {
+struct DiskThreadState {
     has_jobs: Mutex<bool>,
     job_sent: Condvar,
-    retained: Queue,
+    retained: RetainedChangeQueue,
     /// The thread is about to end, so failed commits are not retried.
     is_stopping: AtomicBool,
     /// The last commit failed.
@@ -480,7 +482,7 @@ struct Status {
     sync_error: Mutex<Option<String>>,
 }
 
-impl Status {
+impl DiskThreadState {
     /// Waits for a job, at most for `limit`.
     fn wait(&self, limit: Duration) {
         let mut has_jobs = self.has_jobs.lock();
@@ -499,7 +501,7 @@ impl Status {
     }
 }
 
-impl Wake for Arc<Status> {
+impl Wake for Arc<DiskThreadState> {
     fn wake(&self) {
         *self.has_jobs.lock() = true;
         self.job_sent.notify_one();
@@ -535,14 +537,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let space = store.space("one").expect("a space");
-        let (jobs, inbox) = inbox::inbox(Box::new(Arc::<Status>::default()));
+        let (jobs, inbox) = inbox::inbox(Box::new(Arc::<DiskThreadState>::default()));
         for n in 0..3 * COMMIT_MAX as u32 {
             let change = Change::Put { key: [(n % 7) as u8].into(), value: n.to_be_bytes().into() };
             let done: Option<Callback> = (n % 2 == 0).then(|| Box::new(|| {}) as Callback);
-            jobs.send(Job::Write(Write { space: space.clone(), change, done }));
+            jobs.send(DiskJob::Write(Write { space: space.clone(), change, done }));
         }
         let mut batch = Batch::default();
-        batch.take(&inbox, &mut Vec::new(), &mut None, &Status::default());
+        batch.take_queued_jobs(&inbox, &mut Vec::new(), &mut None, &DiskThreadState::default());
         assert_eq!((batch.writes.len(), batch.on_written.len()), (7, 3 * COMMIT_MAX / 2));
     }
 

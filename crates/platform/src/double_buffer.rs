@@ -1,7 +1,7 @@
 //! A value with one writer and many readers that never wait: the readers see one copy while the writer changes the other.
 //!
-//! A change is applied twice, once to each copy; the value itself is never copied. Readers borrow the visible copy for at most
-//! one turn of their loop, so the hidden copy is soon free for the writer.
+//! A change is applied twice, once to each copy; the value itself is never copied. Readers borrow the visible copy for at
+//! most one iteration of their loop, so the hidden copy is soon free for the writer.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ pub struct DoubleBuffer<T, C> {
     behind: Vec<C>,
     /// Changes that are in neither copy.
     waiting: Vec<C>,
-    /// Number of publications that changed the visible copy.
+    /// Number of `publish` calls that have changed the visible copy.
     published: u64,
 }
 
 impl<T, C> DoubleBuffer<T, C> {
-    /// Creates a buffer from two equal copies. `apply` makes a change, and must do the same on both.
+    /// Creates a buffer from two equal copies. `apply` applies one change, and must have the same effect on both copies.
     pub fn new(one: T, other: T, apply: fn(&mut T, &C)) -> DoubleBuffer<T, C> {
         DoubleBuffer {
             visible: Arc::new(ArcSwap::from_pointee(one)),
@@ -42,18 +42,18 @@ impl<T, C> DoubleBuffer<T, C> {
     }
 
     /// Queues a change for the next [`DoubleBuffer::publish`].
-    pub fn change(&mut self, change: C) {
+    pub fn queue_change(&mut self, change: C) {
         self.waiting.push(change);
     }
 
-    /// Returns the edition that contains all changes queued so far. Compare it with [`DoubleBuffer::seen`].
-    pub fn latest(&self) -> u64 {
+    /// Returns the version that contains all changes queued so far. Compare it with [`DoubleBuffer::version_seen_by_all`].
+    pub fn latest_version(&self) -> u64 {
         self.published + u64::from(!self.waiting.is_empty())
     }
 
-    /// Returns an edition that every reader sees, or a later one: no reader still uses an earlier copy.
-    pub fn seen(&mut self) -> u64 {
-        // While a reader holds the hidden copy, it may still see the edition before the last one.
+    /// Returns the oldest version that any reader may still be using.
+    pub fn version_seen_by_all(&mut self) -> u64 {
+        // While a reader holds the hidden copy, that reader may still see the previous version.
         self.published - u64::from(self.published > 0 && Arc::get_mut(&mut self.hidden).is_none())
     }
 
@@ -93,25 +93,29 @@ mod tests {
     fn readers_see_whole_batches_and_a_slow_reader_only_delays_the_writer() {
         let mut sum: DoubleBuffer<u64, u64> = DoubleBuffer::new(0, 0, |sum, change| *sum += change);
         let reader = sum.reader();
-        sum.change(1);
-        sum.change(2);
+        sum.queue_change(1);
+        sum.queue_change(2);
         assert_eq!(**reader.load(), 0);
         assert!(sum.publish());
         assert_eq!(**reader.load(), 3);
 
         let held = reader.load_full();
-        sum.change(10);
-        assert_eq!((sum.latest(), sum.seen()), (2, 1));
+        sum.queue_change(10);
+        assert_eq!((sum.latest_version(), sum.version_seen_by_all()), (2, 1));
         assert!(sum.publish(), "the hidden copy is free");
-        assert_eq!((sum.latest(), sum.seen()), (2, 1), "a reader still holds the earlier edition");
-        sum.change(100);
+        assert_eq!(
+            (sum.latest_version(), sum.version_seen_by_all()),
+            (2, 1),
+            "a reader still holds the earlier edition"
+        );
+        sum.queue_change(100);
         assert!(!sum.publish(), "the hidden copy is still read");
         assert_eq!((*held, **reader.load()), (3, 13));
         drop(held);
-        assert_eq!((sum.latest(), sum.seen()), (3, 2));
+        assert_eq!((sum.latest_version(), sum.version_seen_by_all()), (3, 2));
         assert!(sum.publish());
         assert_eq!(**reader.load(), 113);
-        sum.change(1000);
+        sum.queue_change(1000);
         assert!(sum.publish());
         assert_eq!(**reader.load(), 1113);
     }
@@ -120,9 +124,9 @@ mod tests {
     fn shrinking_applies_each_change_once_and_publishes_none() {
         let mut sum: DoubleBuffer<u64, u64> = DoubleBuffer::new(0, 0, |sum, change| *sum += change);
         let held = sum.reader().load_full();
-        sum.change(1);
+        sum.queue_change(1);
         assert!(sum.publish());
-        sum.change(10);
+        sum.queue_change(10);
         sum.shrink();
         assert_eq!(*held, 0);
         drop(held);

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileVersions(Vec<Option<Version>>);
 
-/// Device, inode, size, and the time of the last change in seconds and nanoseconds. Unlike the time of the last write, programs
-/// that copy or unpack files cannot set it.
+/// Device, inode, size, and ctime in seconds and nanoseconds. Unlike mtime, ctime cannot be set by programs that copy or
+/// unpack files.
 type Version = (u64, u64, u64, i64, i64);
 
 impl FileVersions {
-    pub fn of(files: &[PathBuf]) -> FileVersions {
+    pub fn from_paths(files: &[PathBuf]) -> FileVersions {
         let version = |path| {
             let file = std::fs::metadata(path).ok()?;
             Some((file.dev(), file.ino(), file.size(), file.ctime(), file.ctime_nsec()))

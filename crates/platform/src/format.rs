@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// `4 minutes, 52 seconds`; `1 days, 0 hours, 3 minutes, 9 seconds`. Like 4.4 it has no singular.
+/// Formats an uptime: `4 minutes, 52 seconds`; `1 days, 0 hours, 3 minutes, 9 seconds`. As in EMQ X 4.4, units are plural.
 pub fn uptime(since_start: Duration) -> String {
     let seconds = since_start.as_secs();
     let parts = [
@@ -15,7 +15,7 @@ pub fn uptime(since_start: Duration) -> String {
     parts[first..].iter().map(|(n, unit)| format!("{n} {unit}")).collect::<Vec<_>>().join(", ")
 }
 
-/// `96.75M`: two decimals and K, M or G.
+/// Formats a size in bytes with two decimals and the unit K, M or G: `96.75M`.
 pub fn size(bytes: u64) -> String {
     const K: f64 = 1024.0;
     #[allow(clippy::cast_precision_loss, reason = "two decimals are shown")]
@@ -84,7 +84,7 @@ pub fn parse_rfc3339(text: &str) -> Option<u64> {
 }
 
 /// Formats milliseconds since 1970 as local time without leading zeros, as 4.4 does for exports: `2020-3-24 8:1:5`.
-pub fn bare_time(ms: u64) -> String {
+pub fn unpadded_local_time(ms: u64) -> String {
     let tm = to_local(libc::time_t::try_from(ms / 1000).unwrap_or(libc::time_t::MAX));
     let year = i64::from(tm.tm_year) + 1900;
     format!("{year}-{}-{} {}:{}:{}", tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec)

@@ -1,4 +1,4 @@
-//! A histogram of times, in plain numbers that one thread counts.
+//! A histogram of durations. It uses no atomics, so only one thread may update it.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use std::time::Duration;
 pub const BOUNDS: [f64; 12] =
     [0.0001, 0.000_25, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
 
-/// Number of observed times by their length, and their sum.
+/// The number of observed durations in each bucket, and the sum of all durations.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Histogram {
     pub counts: [u64; BOUNDS.len() + 1],
-    /// In seconds.
+    /// Sum of all observed durations, in seconds.
     pub sum: f64,
 }
 
 impl Histogram {
-    /// Counts a time that was observed `count` times.
+    /// Records a duration that was observed `count` times.
     pub fn observe(&mut self, time: Duration, count: u64) {
         let seconds = time.as_secs_f64();
         self.counts[BOUNDS.partition_point(|bound| *bound < seconds)] += count;
@@ -36,8 +36,8 @@ impl Histogram {
         since
     }
 
-    /// Estimates the time in seconds that this share of the observations does not exceed, at most the last of the [`BOUNDS`].
-    /// `None` without observations.
+    /// Estimates the quantile `share` (0 to 1) in seconds, capped at the last of the [`BOUNDS`]. Returns `None` if there are
+    /// no observations.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let all: u64 = self.counts.iter().sum();
         let wanted = share * all as f64;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Load averages over 1, 5 and 15 minutes.
-pub fn load() -> [String; 3] {
+pub fn load_averages() -> [String; 3] {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let mut words = text.split_whitespace().map(str::to_owned);
     std::array::from_fn(|_| words.next().unwrap_or_else(|| "0.00".into()))
@@ -14,13 +14,13 @@ pub fn load() -> [String; 3] {
 
 /// Resident and virtual bytes of this process.
 pub fn memory() -> (u64, u64) {
-    let [virtual_size, resident, _] = sizes();
+    let [virtual_size, resident, _] = statm_sizes();
     (resident, virtual_size)
 }
 
 /// The resident set of a process, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Resident {
+pub struct ResidentMemory {
     /// Heaps and stacks.
     pub data: u64,
     /// Mapped files, such as the program. The kernel can take these pages back at any time.
@@ -28,29 +28,29 @@ pub struct Resident {
 }
 
 /// The resident set of this process.
-pub fn resident() -> Resident {
-    let [_, all, files] = sizes();
-    Resident { data: all.saturating_sub(files), files }
+pub fn resident_memory() -> ResidentMemory {
+    let [_, all, files] = statm_sizes();
+    ResidentMemory { data: all.saturating_sub(files), files }
 }
 
 /// The first fields of `/proc/self/statm`, in bytes.
-fn sizes() -> [u64; 3] {
+fn statm_sizes() -> [u64; 3] {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let mut pages = text.split_whitespace().filter_map(|word| word.parse::<u64>().ok());
     std::array::from_fn(|_| pages.next().unwrap_or(0) * rustix::param::page_size() as u64)
 }
 
-/// Gives up the memory of code and constants that this process has used, such as those of its start. The system maps the program's
-/// file again where they are needed.
-pub fn release_code() {
-    advise_code(libc::MADV_DONTNEED);
+/// Releases the resident pages of the program's code and constants, such as the start-up code. The kernel loads them from
+/// the executable again when they are needed.
+pub fn release_code_pages() {
+    madvise_code_pages(libc::MADV_DONTNEED);
 }
 
 #[allow(unsafe_code, reason = "no safe library gives up mapped pages")]
-fn advise_code(advice: i32) {
+fn madvise_code_pages(advice: i32) {
     let Ok(program) = std::fs::read_link("/proc/self/exe") else { return };
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    // The first segment has the constants. Other read-only ones were written by the loader, and must stay.
+    // The first segment holds the constants. The loader has written to the other read-only segments, so they must stay.
     let is_unwritten = |line: &&str| line.contains(" r-xp ") || line.contains(" r--p 00000000 ");
     let code = maps.lines().filter(is_unwritten).filter(|line| line.ends_with(&*program.to_string_lossy()));
     for line in code {
@@ -68,7 +68,7 @@ pub fn total_memory() -> u64 {
     memory_in_use().0
 }
 
-/// Memory of the host in bytes: all, and the part in use. Memory that the kernel can free at once is not in use.
+/// Returns the host's total and used memory in bytes. Memory that the kernel can free at once does not count as used.
 pub fn memory_in_use() -> (u64, u64) {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
@@ -79,7 +79,7 @@ pub fn memory_in_use() -> (u64, u64) {
     (total, total.saturating_sub(bytes("MemAvailable:")))
 }
 
-/// Time that the processors of the host have worked, and all their time, since its start.
+/// Busy time and total time of the host's CPUs since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessorTime {
     busy: u64,
@@ -96,26 +96,26 @@ impl ProcessorTime {
         ProcessorTime { busy: all - idle, all }
     }
 
-    /// Returns the share of the time since `earlier` that the processors have worked, in percent.
+    /// Returns the CPU utilization since `earlier`, in percent.
     fn percent_since(self, earlier: ProcessorTime) -> f64 {
         let (busy, all) = (self.busy.saturating_sub(earlier.busy), self.all.saturating_sub(earlier.all));
         (10_000 * busy).checked_div(all).map_or(0.0, |share| share as f64 / 100.0)
     }
 }
 
-/// Use of the host's processors since the last call, in percent. `last` has the times of that call.
+/// Returns the host's CPU utilization since the last call, in percent. `last` holds the CPU times of that call.
 pub fn processor_percent(last: &mut ProcessorTime) -> f64 {
     let now = ProcessorTime::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default());
     now.percent_since(std::mem::replace(last, now))
 }
 
-/// Time that the processors have worked for this process.
-pub fn process_time() -> Duration {
-    process_time_in(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default())
+/// Returns the CPU time that this process has used.
+pub fn process_cpu_time() -> Duration {
+    parse_process_cpu_time(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default())
 }
 
 /// Reads `/proc/PID/stat`. The times in user and system mode are the 12th and 13th field behind the name of the program.
-fn process_time_in(text: &str) -> Duration {
+fn parse_process_cpu_time(text: &str) -> Duration {
     let behind_name = text.rsplit_once(')').map_or("", |(_, rest)| rest);
     let times = behind_name.split_whitespace().skip(11).take(2);
     let ticks: u64 = times.filter_map(|word| word.parse::<u64>().ok()).sum();
@@ -123,7 +123,7 @@ fn process_time_in(text: &str) -> Duration {
 }
 
 /// Number of threads of the host that run or wait for a processor.
-pub fn runnable() -> u64 {
+pub fn runnable_threads() -> u64 {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let word = text.split_whitespace().nth(3).and_then(|word| word.split('/').next());
     word.and_then(|word| word.parse().ok()).unwrap_or(0)
@@ -142,17 +142,17 @@ pub fn descriptors() -> (u64, u64) {
     (open, limit.unwrap_or(u64::MAX))
 }
 
-/// One in so many file descriptors is reserved for the node itself.
+/// The node reserves 1/`RESERVED_SHARE` of the file descriptor limit for its own use.
 const RESERVED_SHARE: u64 = 16;
-/// Most file descriptors that are reserved.
+/// Maximum number of file descriptors that the node reserves for its own use.
 const RESERVED_MAX: u64 = 1024;
-/// Descriptors that the kernel has capacity for from the start. They take 8 bytes each.
+/// Maximum size of the kernel's file descriptor table that is preallocated at start. Each entry takes 8 bytes.
 const RESERVED_TABLE: u64 = 1 << 17;
-/// Descriptors after which the limit is read again.
+/// The file descriptor limit is read again whenever a new descriptor's number is a multiple of this value.
 const LIMIT_READ_EVERY: u64 = 32;
 
-/// Makes the kernel's table of file descriptors large enough for `limit` of them, or for [`RESERVED_TABLE`]. Once a process has
-/// several threads, each doubling of that table stops the shard that accepts for some milliseconds.
+/// Grows the kernel's file descriptor table to `limit` entries, but at most [`RESERVED_TABLE`]. Once a process has several
+/// threads, each doubling of that table blocks the accepting shard for some milliseconds.
 pub fn reserve_descriptors(limit: u64) {
     let highest = limit.min(RESERVED_TABLE).saturating_sub(1) as i32;
     drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest));
@@ -161,7 +161,7 @@ pub fn reserve_descriptors(limit: u64) {
 /// Returns a client's new file descriptor, or an error if it is a reserved one. Without free descriptors the node could not write
 /// records, reconnect to peers or serve operators. The kernel assigns the lowest free number, so a high number means that few are
 /// left.
-pub fn for_client<T: AsRawFd>(new: T) -> io::Result<T> {
+pub fn check_client_descriptor<T: AsRawFd>(new: T) -> io::Result<T> {
     static FIRST_RESERVED: AtomicU64 = AtomicU64::new(0);
     let number = u64::from(new.as_raw_fd().unsigned_abs());
     // An operator may change the limit of a running node.
@@ -200,9 +200,9 @@ mod tests {
         std::hint::black_box(&CONSTANTS);
         // Other tests in this process may run just then.
         let is_released = |_| {
-            advise_code(libc::MADV_POPULATE_READ);
+            madvise_code_pages(libc::MADV_POPULATE_READ);
             let before = resident_program();
-            release_code();
+            release_code_pages();
             before > 4 << 10 && resident_program() < before / 3
         };
         assert!((0..100).any(is_released), "{} kB stay", resident_program());
@@ -215,7 +215,7 @@ mod tests {
         assert!(memory().0 > 1 << 20);
         let (total, used) = memory_in_use();
         assert!(total == total_memory() && (1 << 20..total).contains(&used));
-        assert!(runnable() >= 1);
+        assert!(runnable_threads() >= 1);
         let (available, total) = disk_space(std::path::Path::new("/")).expect("a disk");
         assert!(total > 0 && available <= total);
     }
@@ -223,7 +223,10 @@ mod tests {
     #[test]
     fn the_time_of_this_process_is_that_in_both_modes() {
         let text = "7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 150 50 9 9 20 0 5 0 100 1000 10";
-        assert_eq!(process_time_in(text), Duration::from_secs(200 / rustix::param::clock_ticks_per_second()));
+        assert_eq!(
+            parse_process_cpu_time(text),
+            Duration::from_secs(200 / rustix::param::clock_ticks_per_second())
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! A queue from many threads to one: a list under a short lock, with a wake-up only if the receiver may be asleep.
+//! A multi-producer, single-consumer queue: a list under a short lock, with a wake-up only if the receiver may be asleep.
 //!
-//! Senders batch: a turn of a shard costs one lock and one wake-up per receiver, however much it sends. The queue enforces no
-//! limit; senders check [`Sender::bytes_waiting`] first.
+//! Senders batch: one loop iteration of a shard costs one lock and one wake-up per receiver, however much it sends. The
+//! queue enforces no limit; senders check [`Sender::bytes_waiting`] first.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// A list that a peak has made larger than this is not used again.
+/// Maximum capacity in bytes of a list that is reused. A list that grew larger during a load peak is freed.
 const LIST_BYTES_KEPT: usize = 64 << 10;
 
 /// Wakes the thread that owns an inbox.
@@ -38,12 +38,12 @@ impl<W: Wake> Wake for Arc<W> {
 }
 
 thread_local! {
-    /// The owners that [`wake_once`] wakes at its end; `None` outside of it.
+    /// The receivers that [`defer_wake_ups`] wakes when it returns; `None` outside of that function.
     static TO_WAKE: RefCell<Option<Vec<Arc<dyn Wake>>>> = const { RefCell::new(None) };
 }
 
-/// Runs `send`, and only then wakes the receivers of its items. A receiver on the same processor would else run for each of them.
-pub fn wake_once(send: impl FnOnce()) {
+/// Runs `send`, and wakes the receivers only afterwards. Otherwise a receiver on the same CPU would run once per item.
+pub fn defer_wake_ups(send: impl FnOnce()) {
     let outer = TO_WAKE.replace(Some(Vec::new()));
     send();
     TO_WAKE.replace(outer).into_iter().flatten().for_each(|owner| owner.wake());
@@ -56,7 +56,7 @@ fn wake(owner: &Arc<dyn Wake>) {
     });
 }
 
-struct Inner<T> {
+struct InboxState<T> {
     items: Mutex<Vec<T>>,
     bytes: AtomicUsize,
     /// True if no wake-up is needed: the owner has been woken, or checks the list before it sleeps.
@@ -65,7 +65,7 @@ struct Inner<T> {
 }
 
 /// Sending half; cheap to clone.
-pub struct Sender<T>(Arc<Inner<T>>);
+pub struct Sender<T>(Arc<InboxState<T>>);
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
@@ -74,11 +74,11 @@ impl<T> Clone for Sender<T> {
 }
 
 /// Receiving half, for the thread that owns the inbox.
-pub struct Inbox<T>(Arc<Inner<T>>);
+pub struct Inbox<T>(Arc<InboxState<T>>);
 
 /// Creates an inbox. `wake` wakes its owner.
 pub fn inbox<T>(wake: Box<dyn Wake>) -> (Sender<T>, Inbox<T>) {
-    let inner = Arc::new(Inner {
+    let inner = Arc::new(InboxState {
         items: Mutex::new(Vec::new()),
         bytes: AtomicUsize::new(0),
         is_awake: AtomicBool::new(false),
@@ -118,7 +118,7 @@ impl<T> Inbox<T> {
         if into.capacity() * size_of::<T>() > LIST_BYTES_KEPT {
             *into = Vec::new();
         }
-        // Clear this before reading the list: an item that is added after the read must wake the owner.
+        // Clear `is_awake` before reading the list: an item that is added after the read must wake the owner.
         self.0.is_awake.store(false, Ordering::Release);
         let mut items = self.0.items.lock();
         std::mem::swap(&mut *items, into);
@@ -171,7 +171,7 @@ mod tests {
     fn a_wake_up_can_wait_for_the_last_item() {
         let wakes = Arc::new(Count::default());
         let (sender, _inbox) = inbox(Box::new(wakes.clone()));
-        wake_once(|| {
+        defer_wake_ups(|| {
             sender.send(1);
             sender.send(2);
             assert_eq!(wakes.0.load(Ordering::Relaxed), 0);

@@ -24,19 +24,19 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 
-use bursts::Bursts;
+use bursts::LineRateLimiter;
 pub use config::Level;
 use config::{Log, LogTo};
 use file::LogFile;
 use line::Fields;
 pub use line::{now, one_line, rfc3339};
 
-/// The target of warnings that are no faults but milestones, such as a start or the return of a member. Their lines have the
-/// level `notice`, and appear whenever warnings do.
+/// The `tracing` target for warnings that report milestones instead of faults, such as a start or the return of a member.
+/// Their lines have the level `notice`, and appear whenever warnings do.
 pub const NOTICE: &str = "notice";
 
 /// The log level of an event.
-fn level_of(event: &Metadata<'_>) -> Level {
+fn event_level(event: &Metadata<'_>) -> Level {
     match *event.level() {
         _ if event.target() == NOTICE => Level::Notice,
         tracing::Level::ERROR => Level::Error,
@@ -47,8 +47,8 @@ fn level_of(event: &Metadata<'_>) -> Level {
     }
 }
 
-/// The events that a log level includes.
-fn filter_of(level: Level) -> LevelFilter {
+/// Returns the `tracing` filter that corresponds to a log level.
+fn level_filter(level: Level) -> LevelFilter {
     match level {
         Level::All => LevelFilter::TRACE,
         Level::Debug => LevelFilter::DEBUG,
@@ -63,42 +63,42 @@ fn filter_of(level: Level) -> LevelFilter {
 /// one log.
 static LEVELS: [AtomicU8; 2] = [const { AtomicU8::new(Level::Warning as u8) }; 2];
 
-/// Time limit for the last lines when the process ends.
+/// Time limit for writing the last log lines when the process ends.
 const END_LIMIT: Duration = Duration::from_secs(2);
 
 /// Lines dropped because the queue was full, since the start of the process.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Lines dropped because the same place had logged too many, since the start of the process.
+/// Lines dropped because one log statement exceeded its rate limit, since the start of the process.
 static REPEATED: AtomicU64 = AtomicU64::new(0);
 
-/// One of the two levels.
+/// Selects one of the two log levels: the primary level, or the level of the handlers (file and console).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Threshold {
-    /// Less severe events are ignored.
+    /// The primary log level: less severe events are ignored.
     Primary,
-    /// Less severe events are not written.
+    /// The level of the file and console handlers: less severe events are not written.
     Handlers,
 }
 
 /// Numbers of lines dropped so far, by reason: full queue, repetition.
 fn dropped_by_reason() -> [u64; 2] {
-    [dropped(), REPEATED.load(Ordering::Relaxed)]
+    [dropped_lines(), REPEATED.load(Ordering::Relaxed)]
 }
 
-/// Sets both levels of the process. In force at once.
+/// Sets both the primary and the handler log level. Takes effect immediately.
 pub fn set_level(level: Level) {
     set_threshold(Threshold::Primary, level);
     set_threshold(Threshold::Handlers, level);
 }
 
-/// Sets one of the levels of the process. In force at once.
+/// Sets the primary or the handler log level. Takes effect immediately.
 pub fn set_threshold(which: Threshold, level: Level) {
     LEVELS[which as usize].store(level as u8, Ordering::Relaxed);
     tracing::callsite::rebuild_interest_cache();
 }
 
-/// Returns one of the levels.
+/// Returns the primary or the handler log level.
 pub fn threshold(which: Threshold) -> Level {
     let number = LEVELS[which as usize].load(Ordering::Relaxed);
     Level::ALL.into_iter().find(|level| *level as u8 == number).unwrap_or(Level::Warning)
@@ -110,30 +110,30 @@ fn level() -> Level {
 }
 
 /// Returns the number of lines dropped because the queue was full.
-pub fn dropped() -> u64 {
+pub fn dropped_lines() -> u64 {
     DROPPED.load(Ordering::Relaxed)
 }
 
 /// The queue and the thread of the running log.
-static RUNNING: Mutex<Option<(SyncSender<Job>, JoinHandle<()>)>> = Mutex::new(None);
+static RUNNING: Mutex<Option<(SyncSender<WriterCommand>, JoinHandle<()>)>> = Mutex::new(None);
 
-/// The running log; it ends when this is dropped.
+/// Keeps the logger running; the logger stops when this guard is dropped.
 #[derive(Debug)]
 pub struct Guard(());
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        end();
+        flush_and_stop();
     }
 }
 
 /// Writes the queued lines and ends the log. Later events are lost.
-pub fn end() {
+pub fn flush_and_stop() {
     let Some((lines, writer)) = RUNNING.lock().take() else { return };
-    // The layer keeps another sender for ever, so the queue does not close by itself. The time limit is for a console that nobody
-    // reads.
+    // The `tracing` layer keeps another sender forever, so the queue never closes by itself. The time limit protects against
+    // a console that nobody reads.
     let until = Instant::now() + END_LIMIT;
-    while matches!(lines.try_send(Job::End), Err(TrySendError::Full(_))) && Instant::now() < until {
+    while matches!(lines.try_send(WriterCommand::End), Err(TrySendError::Full(_))) && Instant::now() < until {
         std::thread::sleep(Duration::from_millis(5));
     }
     while !writer.is_finished() && Instant::now() < until {
@@ -142,7 +142,7 @@ pub fn end() {
 }
 
 #[derive(Debug)]
-enum Job {
+enum WriterCommand {
     Line(Level, String),
     End,
 }
@@ -155,10 +155,10 @@ struct Format {
 
 static FORMAT: RwLock<Format> = RwLock::new(Format { json: false, chars_limit: None });
 
-/// The writer takes these before its next line. They bypass the queue, which may be full.
+/// New log destinations, which the writer thread adopts before its next line. They bypass the queue, which may be full.
 static NEXT_SINKS: Mutex<Option<Sinks>> = Mutex::new(None);
 
-/// The open destinations and the format of some settings, not in use yet.
+/// Opened log destinations and a line format, prepared from new settings but not in use yet.
 #[derive(Debug)]
 pub struct PreparedLog {
     sinks: Sinks,
@@ -173,7 +173,7 @@ impl PreparedLog {
         Ok(PreparedLog { sinks: Sinks::open(settings)?, format })
     }
 
-    /// Gives them to the running log. No line is lost.
+    /// Switches the running log to these destinations and this format. No line is lost.
     pub fn commit(self) {
         *NEXT_SINKS.lock() = Some(self.sinks);
         *FORMAT.write() = self.format;
@@ -188,7 +188,8 @@ pub fn start(settings: &Log) -> io::Result<Guard> {
     let PreparedLog { sinks, format } = PreparedLog::open(settings)?;
     *FORMAT.write() = format;
     let (sender, receiver) = sync_channel(settings.queue_max);
-    let layer = Lines { queue: sender.clone(), bursts: Bursts::default(), began: Instant::now() };
+    let layer =
+        LineQueueLayer { queue: sender.clone(), bursts: LineRateLimiter::default(), began: Instant::now() };
     tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))
         .map_err(io::Error::other)?;
     set_level(settings.level);
@@ -231,7 +232,7 @@ impl Sinks {
 
     fn write(&mut self, level: Level, line: &str) {
         if self.console {
-            // The files go on even if the console is gone.
+            // Ignore the error: the log files are still written if the console is gone.
             let _ = io::stdout().lock().write_all(line.as_bytes());
         }
         if let Some(file) = &mut self.file {
@@ -268,10 +269,10 @@ impl Sinks {
     }
 }
 
-fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
+fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: Sinks) {
     /// The buffers are flushed after a pause of this length.
     const IDLE: Duration = Duration::from_millis(20);
-    /// Without a pause they are flushed after this time. A file with rare lines would stay empty otherwise.
+    /// Under constant load, buffers are flushed after this time. Otherwise a file that gets few lines would stay empty.
     const BUSY: Duration = Duration::from_secs(1);
     let mut reported = [0; 2];
     let mut dirty_since: Option<Instant> = None;
@@ -282,7 +283,7 @@ fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
             lines.recv().map_err(|_| RecvTimeoutError::Disconnected)
         };
         match job {
-            Ok(Job::Line(level, line)) => {
+            Ok(WriterCommand::Line(level, line)) => {
                 let next = NEXT_SINKS.lock().take();
                 if let Some(next) = next {
                     std::mem::replace(&mut sinks, next).flush();
@@ -293,8 +294,8 @@ fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
                 }
             }
             Err(RecvTimeoutError::Timeout) => {}
-            Ok(Job::End) | Err(RecvTimeoutError::Disconnected) => {
-                while let Ok(Job::Line(level, line)) = lines.try_recv() {
+            Ok(WriterCommand::End) | Err(RecvTimeoutError::Disconnected) => {
+                while let Ok(WriterCommand::Line(level, line)) = lines.try_recv() {
                     sinks.write(level, &line);
                 }
                 sinks.write_dropped(&mut reported);
@@ -308,21 +309,21 @@ fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
     }
 }
 
-/// Makes a line of an event and puts it into the queue.
-struct Lines {
-    queue: SyncSender<Job>,
-    bursts: Bursts,
+/// The `tracing` layer that formats each event as a line and queues it for the writer thread.
+struct LineQueueLayer {
+    queue: SyncSender<WriterCommand>,
+    bursts: LineRateLimiter,
     began: Instant,
 }
 
-impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LineQueueLayer {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        // The client of RabbitMQ calls each lost connection an error. Its sink reports the cause.
-        *metadata.level() <= filter_of(level()) && !metadata.target().starts_with("lapin")
+        // The RabbitMQ client (`lapin`) logs each lost connection as an error. Skip those: the sink reports the cause.
+        *metadata.level() <= level_filter(level()) && !metadata.target().starts_with("lapin")
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(filter_of(level()))
+        Some(level_filter(level()))
     }
 
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
@@ -343,7 +344,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let place = event.metadata();
-        // The level `debug` shows everything.
+        // Debug and trace events are exempt from the rate limit.
         if *place.level() <= tracing::Level::INFO
             && !self.bursts.admit(place.callsite(), self.began.elapsed().as_secs())
         {
@@ -357,15 +358,15 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
                 fields.add_context(of_span);
             }
         }
-        let level = level_of(place);
+        let level = event_level(place);
         let target = place.module_path().unwrap_or(place.target());
         let Format { json, chars_limit } = *FORMAT.read();
         let line = if json {
-            line::json(level, target, &fields, chars_limit)
+            line::format_json(level, target, &fields, chars_limit)
         } else {
-            line::text(level, target, &fields, chars_limit)
+            line::format_text(level, target, &fields, chars_limit)
         };
-        match self.queue.try_send(Job::Line(level, line)) {
+        match self.queue.try_send(WriterCommand::Line(level, line)) {
             Ok(()) | Err(TrySendError::Disconnected(_)) => {}
             Err(TrySendError::Full(_)) => {
                 DROPPED.fetch_add(1, Ordering::Relaxed);

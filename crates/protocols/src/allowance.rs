@@ -1,4 +1,4 @@
-//! The limit on amplification: bytes for addresses that have not shown that they receive them.
+//! Limits UDP amplification: the bytes sent to addresses that have not proved that they receive them.
 //!
 //! The limit is for the network of the possible victim, since an anonymous login can have any number of client ids.
 
@@ -9,26 +9,26 @@ use mqtt::Now;
 
 use crate::seed::Seed;
 
-/// A network may get this much at once, and then one byte each millisecond.
+/// Maximum burst of bytes to one network. After the burst, the network gets one byte each millisecond.
 pub const BURST_BYTES: u64 = 256 << 10;
-/// About the headers of IP, UDP and CoAP.
+/// The approximate size of the IP, UDP and CoAP headers together.
 pub const HEADER_BYTES: usize = 48;
 const BUCKETS: usize = 1024;
 
 /// Token buckets by a hash of the network. Each is stored as the time when it is full again.
-pub struct Allowance {
+pub struct AmplificationLimiter {
     seed: Seed,
     full_at: Vec<Now>,
 }
 
-impl Allowance {
-    /// All buckets are full.
-    pub fn new(seed: Seed) -> Allowance {
-        Allowance { seed, full_at: vec![Now(0); BUCKETS] }
+impl AmplificationLimiter {
+    /// Creates a limiter in which all token buckets are full.
+    pub fn new(seed: Seed) -> AmplificationLimiter {
+        AmplificationLimiter { seed, full_at: vec![Now(0); BUCKETS] }
     }
 
-    /// Takes the bytes if the bucket has them.
-    pub fn spend(&mut self, to: IpAddr, bytes: usize, now: Now) -> bool {
+    /// Takes `bytes` from the token bucket of the address's network. Returns false if the bucket has too few.
+    pub fn try_spend(&mut self, to: IpAddr, bytes: usize, now: Now) -> bool {
         let bucket = self.bucket(to);
         let full_at = now.max(*bucket).plus(bytes as u64);
         let is_allowed = full_at.since(now) <= BURST_BYTES;
@@ -38,7 +38,7 @@ impl Allowance {
         is_allowed
     }
 
-    /// Returns bytes whose receiver has acknowledged them.
+    /// Puts bytes back into the token bucket after the receiver has acknowledged them.
     pub fn refund(&mut self, to: IpAddr, bytes: usize) {
         let bucket = self.bucket(to);
         bucket.0 = bucket.0.saturating_sub(bytes as u64);

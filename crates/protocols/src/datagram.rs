@@ -1,4 +1,4 @@
-//! The contract between the UDP driver and the machines of MQTT-SN, CoAP and LwM2M.
+//! The contract between the UDP driver and the state machines of MQTT-SN, CoAP and LwM2M.
 
 use std::net::IpAddr;
 use std::net::SocketAddr;
@@ -11,10 +11,10 @@ use crate::session::{Event, Login, SessionId, Sessions};
 /// The largest payload of UDP over IPv4.
 pub const DATAGRAM_BYTES_MAX: usize = 65_507;
 
-/// The sender of a datagram, and the way back to it.
+/// The sender of a datagram, with everything needed to send a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
-    /// With DTLS, address and port stay those of the handshake.
+    /// The IP address. With DTLS, the address and the port stay those of the handshake.
     pub ip: IpAddr,
     /// The UDP port.
     pub port: u16,
@@ -22,7 +22,7 @@ pub struct Peer {
     pub via: u8,
     /// The DTLS association, if there is one.
     pub association: Option<NonZeroU32>,
-    /// A hash of the PSK identity or the certificate that the peer has proved, the same in all nodes.
+    /// A hash of the PSK identity or certificate with which the peer has authenticated. The hash is the same on all nodes.
     pub credential: Option<NonZeroU64>,
 }
 
@@ -37,8 +37,8 @@ impl Peer {
         SocketAddr::new(self.ip, self.port)
     }
 
-    /// Returns whether the session of this peer may go on with `new`: that has proved the same credential, or neither has one and
-    /// the IP address is the same. A session never leaves DTLS.
+    /// Returns whether this peer's session may continue with the peer `new`. Both need the same credential, or no credential
+    /// and the same IP address. A session never leaves DTLS.
     pub fn may_move_to(&self, new: &Peer) -> bool {
         self.credential == new.credential
             && self.association.is_some() == new.association.is_some()
@@ -48,22 +48,22 @@ impl Peer {
 
 /// The PSK identity or the certificate behind [`Peer::credential`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof {
-    /// The identity, or the common name of the certificate. Empty if there is none that is text.
+pub struct DtlsCredential {
+    /// The PSK identity, or the common name of the certificate. Empty if that name is missing or is not text.
     pub name: String,
     /// The whole credential, which only the driver reads.
     pub bytes: Vec<u8>,
 }
 
-/// A gateway with all its devices.
+/// The state machine of a UDP gateway with all its devices.
 pub trait Machine {
     /// Handles one whole datagram.
     fn receive(&mut self, from: &Peer, datagram: &[u8], now: Now, fx: &mut dyn Effects);
 
     /// Notes that a peer has completed a DTLS handshake.
-    fn note_handshake(&mut self, _peer: &Peer, _now: Now, _fx: &mut dyn Effects) {}
+    fn handle_handshake(&mut self, _peer: &Peer, _now: Now, _fx: &mut dyn Effects) {}
 
-    /// Handles news from the broker.
+    /// Handles an event from the broker.
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects);
 
     /// Handles timers that are due. It may leave some for the next call.
@@ -73,15 +73,15 @@ pub trait Machine {
     fn wake_at(&self) -> Option<Now>;
 }
 
-/// The world of a [`Machine`].
+/// The actions through which a [`Machine`] reaches the network and the broker.
 pub trait Effects: Sessions {
     /// Begins a login. [`Event::Connected`] or [`Event::Ended`] follows within a limited time.
     ///
     /// # Errors
-    /// A text is invalid, the listener is full, or too many logins wait, in all or from this IP address.
+    /// A text is invalid, the listener is full, or too many logins are pending, in total or from this IP address.
     fn open(&mut self, session: SessionId, peer: &Peer, login: &Login<'_>) -> Result<(), Reason>;
 
-    /// The same for a stored client, whose credential is that of an earlier handshake.
+    /// Begins a login like [`Effects::open`], for a stored client whose credential comes from an earlier handshake.
     ///
     /// # Errors
     /// The errors are the same as for [`Effects::open`].
@@ -89,28 +89,29 @@ pub trait Effects: Sessions {
         &mut self,
         session: SessionId,
         peer: &Peer,
-        proof: Option<&Proof>,
+        proof: Option<&DtlsCredential>,
         login: &Login<'_>,
     ) -> Result<(), Reason>;
 
-    /// Returns the credential of a peer, unless it has none or its association has ended.
-    fn proof(&mut self, peer: &Peer) -> Option<Proof>;
+    /// Returns the DTLS credential of a peer; `None` if it has none or its association has ended.
+    fn dtls_credential(&mut self, peer: &Peer) -> Option<DtlsCredential>;
 
     /// Returns the address to which a peer sends.
     fn local_address(&self, peer: &Peer) -> SocketAddr;
 
-    /// Returns the [`Peer::via`] that comes closest to a local address of another run or node; `None` if no listener suits the peer.
-    fn via(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8>;
+    /// Returns the [`Peer::via`] that best matches a local address stored by another run or node; `None` if no listener
+    /// suits the peer.
+    fn closest_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8>;
 
-    /// Notes that a session goes on with another peer. This includes [`crate::session::Request::Moved`].
-    fn follow(&mut self, session: SessionId, peer: &Peer);
+    /// Moves a session to another peer. This also sends [`crate::session::Request::Moved`].
+    fn move_session(&mut self, session: SessionId, peer: &Peer);
 
-    /// Sends a datagram to a peer that has logged in, or the bare refusal of its login.
+    /// Sends a datagram to a peer that has logged in, or a minimal refusal to a peer whose login has failed.
     fn send(&mut self, to: &Peer, datagram: &[u8]);
 
-    /// Answers a stranger during [`Machine::receive`]. Its address may be forged, so the driver drops an answer that is longer than
-    /// the request.
-    fn answer(&mut self, datagram: &[u8]);
+    /// Answers an unverified peer during [`Machine::receive`]. Its address may be forged, so the driver drops an answer that
+    /// is longer than the request.
+    fn answer_unverified(&mut self, datagram: &[u8]);
 
     /// Sends a datagram to the broadcast addresses of the listener's networks.
     fn broadcast(&mut self, datagram: &[u8]);

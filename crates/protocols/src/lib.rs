@@ -1,4 +1,4 @@
-//! MQTT-SN, STOMP, CoAP and LwM2M: for each a codec, and a machine that translates it into sessions of the broker (ADR 0055).
+//! MQTT-SN, STOMP, CoAP and LwM2M. Each has a codec, and a state machine that translates it into broker sessions (ADR 0055).
 //!
 //! This crate has no clock, sockets or threads; `gateways` drives it. Authentication, the ACL and routing stay in the broker.
 #![forbid(unsafe_code)]

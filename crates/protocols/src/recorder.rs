@@ -1,4 +1,4 @@
-//! The world of a machine in tests and fuzzers. It records the effects, and panics if one breaks the contract.
+//! A mock driver for gateway machines in tests and fuzzers. It records the effects, and panics if one breaks the contract.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,19 +8,19 @@ use config::Zone;
 use mqtt::packet::AckKind;
 use mqtt::{QoS, Reason};
 
-use crate::datagram::{DATAGRAM_BYTES_MAX, Effects, Peer, Proof};
-use crate::session::{Access, End, Login, Loss, Request, SessionId, Sessions};
+use crate::datagram::{DATAGRAM_BYTES_MAX, DtlsCredential, Effects, Peer};
+use crate::session::{Access, EndReason, Login, LossReason, Request, SessionId, Sessions};
 
 /// Records effects. The test plays the broker, and removes a session from `open` before it reports its end.
 #[derive(Default)]
 pub struct Recorder {
-    /// The limits.
+    /// The zone settings that limit the clients.
     pub zone: Zone,
     /// The sessions that have not ended.
     pub open: BTreeSet<SessionId>,
     /// The error for each new login.
     pub refusal: Option<Reason>,
-    /// No session has capacity.
+    /// If true, back-pressure applies to all sessions.
     pub is_full: bool,
     /// The PSK identity of each open association that has one.
     pub identities: BTreeMap<NonZeroU32, String>,
@@ -28,13 +28,13 @@ pub struct Recorder {
     pub calls: Vec<(SessionId, Call)>,
     /// Datagrams to peers.
     pub sent: Vec<(Peer, Vec<u8>)>,
-    /// Datagrams to strangers.
+    /// Datagrams to unverified peers.
     pub answers: Vec<Vec<u8>>,
-    /// Datagrams to all.
+    /// Broadcast datagrams.
     pub broadcasts: Vec<Vec<u8>>,
 }
 
-/// A call to the broker. A will is its topic and its payload.
+/// A recorded call to the broker. A will is recorded as its topic and its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "these are the owned forms of `Login` and `Request`")]
 pub enum Call {
@@ -78,9 +78,9 @@ pub enum Call {
     Moved(SocketAddr),
     Dropped {
         topic: String,
-        loss: Loss,
+        loss: LossReason,
     },
-    Close(End),
+    Close(EndReason),
 }
 
 impl Recorder {
@@ -157,7 +157,7 @@ impl Sessions for Recorder {
         !self.is_full
     }
 
-    fn close(&mut self, session: SessionId, end: End) {
+    fn close(&mut self, session: SessionId, end: EndReason) {
         if self.open.remove(&session) {
             self.calls.push((session, Call::Close(end)));
         }
@@ -173,27 +173,27 @@ impl Effects for Recorder {
         &mut self,
         session: SessionId,
         peer: &Peer,
-        proof: Option<&Proof>,
+        proof: Option<&DtlsCredential>,
         login: &Login<'_>,
     ) -> Result<(), Reason> {
         assert_eq!(peer.credential.is_some(), proof.is_some(), "the login would lack its identity");
         self.log_in(session, login)
     }
 
-    fn proof(&mut self, peer: &Peer) -> Option<Proof> {
+    fn dtls_credential(&mut self, peer: &Peer) -> Option<DtlsCredential> {
         let name = self.identities.get(&peer.association?)?;
-        Some(Proof { name: name.clone(), bytes: name.clone().into() })
+        Some(DtlsCredential { name: name.clone(), bytes: name.clone().into() })
     }
 
     fn local_address(&self, _: &Peer) -> SocketAddr {
         ([0, 0, 0, 0], 5683).into()
     }
 
-    fn via(&mut self, _: &Peer, _: SocketAddr) -> Option<u8> {
+    fn closest_listener(&mut self, _: &Peer, _: SocketAddr) -> Option<u8> {
         Some(0)
     }
 
-    fn follow(&mut self, session: SessionId, peer: &Peer) {
+    fn move_session(&mut self, session: SessionId, peer: &Peer) {
         self.request(session, Request::Moved(peer.address()));
     }
 
@@ -202,7 +202,7 @@ impl Effects for Recorder {
         self.sent.push((*to, datagram.into()));
     }
 
-    fn answer(&mut self, datagram: &[u8]) {
+    fn answer_unverified(&mut self, datagram: &[u8]) {
         self.answers.push(datagram.into());
     }
 

@@ -1,4 +1,5 @@
-//! Random numbers and hash tables from a secret seed. Devices can predict neither tokens nor collisions, and tests repeat.
+//! Random numbers and hash tables from a secret seed. Devices can predict neither tokens nor collisions, and tests are
+//! repeatable.
 
 use std::hash::BuildHasher;
 
@@ -7,7 +8,7 @@ use siphasher::sip::SipHasher13;
 /// A hash table for keys that devices choose: `Map::with_hasher(seed)`.
 pub type Map<K, V> = hashbrown::HashMap<K, V, Seed>;
 
-/// The secret of a machine.
+/// The secret key from which a gateway derives its hashes and random numbers.
 #[derive(Clone, Copy)]
 pub struct Seed(pub [u8; 16]);
 
@@ -32,7 +33,7 @@ impl Random {
     }
 
     /// Returns the next number.
-    pub fn number(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.count += 1;
         self.seed.hash_one(("random", self.count))
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use config::Zone;
-pub use mqtt::gateway::{Access, End, Loss};
+pub use mqtt::gateway::{Access, EndReason, LossReason};
 use mqtt::packet::{AckKind, Publish, SubscriptionOptions, Will};
 use mqtt::{Properties, QoS, Reason};
 
@@ -16,39 +16,41 @@ pub trait Sessions {
     /// The limits of the gateway's clients, as they are now.
     fn zone(&self) -> &Zone;
 
-    /// Passes a request on. Requests keep their order, and may only follow [`Event::Connected`].
+    /// Passes a request to the broker. Requests keep their order, and may only follow [`Event::Connected`].
     fn request(&mut self, session: SessionId, request: Request<'_>);
 
     /// Back-pressure. While this is false the machine must not publish, subscribe, unsubscribe or set a will; [`Event::Capacity`]
     /// follows.
     fn has_capacity(&mut self, session: SessionId) -> bool;
 
-    /// Ends a session after its requests. No event follows, and its number is free.
-    fn close(&mut self, session: SessionId, end: End);
+    /// Ends a session after its earlier requests are handled. No event follows, and the session id is free for reuse.
+    fn close(&mut self, session: SessionId, end: EndReason);
 }
 
-/// A client that wants a session. The node refuses texts that MQTT cannot carry.
+/// The login data of a client that wants a session. The node refuses texts that MQTT cannot carry.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Login<'a> {
-    /// Empty: the node assigns one.
+    /// The client id. If it is empty, the node assigns one.
     pub client_id: &'a str,
-    /// With an empty client id: the id for login, bans, the ACL and messages. Such sessions do not end each other.
+    /// If `client_id` is empty: the id used for login, bans, the ACL and messages. Sessions with the same id do not take
+    /// each other over.
     pub acts_as: Option<&'a str>,
-    /// For authentication and the ACL.
+    /// The user name, for authentication and the ACL.
     pub username: Option<&'a str>,
-    /// For authentication.
+    /// The password, for authentication.
     pub password: Option<&'a [u8]>,
     /// The settings of the gateway admit this client, so no back end is asked. Bans and the ACL still apply.
     pub is_authenticated: bool,
     /// Resumes an earlier session, and keeps this one for the zone's `session_expiry_interval` after its end.
     pub is_persistent: bool,
-    /// Seconds, for lists and events only: the machine watches its client.
+    /// The keep-alive in seconds, only shown in lists and events: the gateway itself supervises the client.
     pub keep_alive: u16,
-    /// Most QoS 1 and 2 messages that the machine gets before it acknowledges one; `None`: the zone's limit.
+    /// Maximum number of unacknowledged QoS 1 and 2 messages that the gateway gets (inflight window); `None`: the zone's
+    /// limit.
     pub inflight_max: Option<u16>,
-    /// Published unless the session ends with [`End::Normal`].
+    /// The will, which is published unless the session ends with [`EndReason::Normal`].
     pub will: Option<Will<'a>>,
-    /// `proto_ver` in lists and events.
+    /// The protocol version, shown as `proto_ver` in lists and events.
     pub version: &'a str,
 }
 
@@ -60,24 +62,24 @@ pub enum Request<'a> {
     Publish(Publish<'a>),
     /// Acknowledges an [`Event::Message`], or releases a QoS 2 message of the client.
     Ack { kind: AckKind, packet_id: u16 },
-    /// Messages that match have `subscription_id` among their properties.
+    /// Subscribes to a filter. Matching messages have `subscription_id` among their properties.
     Subscribe { packet_id: u16, filter: &'a str, options: SubscriptionOptions, subscription_id: Option<u32> },
     /// Answered by [`Event::Unsubscribed`].
     Unsubscribe { packet_id: u16, filter: &'a str },
-    /// Asks the ACL and does nothing else. A PUBACK with this id tells the verdict.
+    /// Only checks the ACL. A PUBACK with this packet id carries the result.
     Authorize { packet_id: u16, topic: &'a str, access: Access },
-    /// [`Event::Pong`] follows the messages that earlier requests have released.
+    /// The broker answers with [`Event::Pong`], after all messages that earlier requests have released for delivery.
     Ping,
     /// Replaces or removes the will.
     SetWill(Option<Will<'a>>),
     /// The client has a new address.
     Moved(SocketAddr),
-    /// Counts and reports a message that the machine could not deliver. It still needs its acknowledgement.
-    Dropped { topic: &'a str, qos: QoS, loss: Loss },
+    /// Counts and reports a message that the gateway could not deliver. The message must still be acknowledged.
+    Dropped { topic: &'a str, qos: QoS, loss: LossReason },
 }
 
 impl<'a> Request<'a> {
-    /// A message without properties. With a packet id, which is never 0, the broker confirms it.
+    /// Publishes a message without properties. With a packet id, which is never 0, the broker acknowledges the message.
     pub fn publish(topic: &'a str, payload: &'a [u8], packet_id: Option<u16>) -> Request<'a> {
         let qos = if packet_id.is_some() { QoS::AtLeastOnce } else { QoS::AtMostOnce };
         let (packet_id, properties) = (packet_id.unwrap_or(0), Properties::NONE);
@@ -85,12 +87,12 @@ impl<'a> Request<'a> {
     }
 }
 
-/// News from the broker about one session.
+/// An event from the broker about one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the MQTT packets")]
 pub enum Event<'a> {
-    /// The client has logged in. Its `mountpoint` may come from the zone or from a back end. The broker puts it before all topics, and
-    /// state that a gateway shares between clients has to be kept apart by it.
+    /// The client has logged in. Its `mountpoint` may come from the zone or from a back end, and the broker prefixes all
+    /// topics with it. A gateway must keep state that clients share separate for each mount point.
     Connected { session_present: bool, assigned_id: Option<&'a str>, mountpoint: &'a str },
     /// A message for the client. The broker does not repeat it on this connection, and does not limit those with QoS 0.
     Message(Publish<'a>),
@@ -102,8 +104,8 @@ pub enum Event<'a> {
     Unsubscribed { packet_id: u16 },
     /// The answer to [`Request::Ping`].
     Pong,
-    /// The session takes requests again.
+    /// Back-pressure has ended: the session accepts requests again.
     Capacity,
-    /// The broker has refused the login, or ended the session. Its number is free.
+    /// The broker has refused the login, or ended the session. The session id is free for reuse.
     Ended(Reason),
 }

@@ -1,4 +1,4 @@
-//! One timer for each device. A later deadline costs nothing: the timer fires early, and the machine sets it again.
+//! One timer for each device. Postponing a deadline costs nothing: the timer fires early, and the machine sets it again.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use mqtt::Now;
 
 const UNSET: Now = Now(u64::MAX);
 
-/// Timers by small numbers.
+/// A set of timers whose keys are small integers.
 #[derive(Default)]
 pub struct Timers {
     queue: BTreeSet<(Now, u32)>,

@@ -2,7 +2,7 @@
 
 use crate::value::Value;
 
-/// One event. A rule asks only for the columns that it names.
+/// The columns of one event, computed on demand. A rule asks only for the columns that it names.
 pub trait Columns<'a> {
     fn event(&self) -> EventType;
     /// Returns `Missing` for a column that the event lacks. Repeated calls must give the same value.
@@ -41,7 +41,7 @@ macro_rules! events {
                 [$([$en, $zh]),*][self as usize]
             }
 
-            /// A statement to begin with.
+            /// An example SQL statement for this event.
             pub fn sql_example(self) -> &'static str {
                 [$($sql),*][self as usize]
             }
@@ -113,7 +113,7 @@ events! {
 
 impl EventType {
     /// Returns the event that a topic of `FROM` names. Any other topic is a filter for published messages.
-    pub fn of_topic(topic: &str) -> EventType {
+    pub fn from_topic(topic: &str) -> EventType {
         EventType::ALL.into_iter().find(|event| event.topic() == topic).unwrap_or(EventType::MessagePublish)
     }
 }
@@ -187,7 +187,7 @@ columns! {
 }
 
 impl Column {
-    pub(crate) fn named(name: &str) -> Option<Column> {
+    pub(crate) fn from_name(name: &str) -> Option<Column> {
         Column::ALL.into_iter().find(|column| column.name() == name)
     }
 }

@@ -16,18 +16,20 @@ impl<'a> Example<'a> {
         let defaults = event.example_columns().into_iter().map(|column| {
             let value = match column {
                 Column::Id => format!("{:016X}{:016X}", now.as_micros(), host.random()).into(),
-                Column::Node => host.node().to_owned().into(),
+                Column::Node => host.node_name().to_owned().into(),
                 Column::Timestamp
                 | Column::PublishReceivedAt
                 | Column::ConnectedAt
                 | Column::DisconnectedAt => (now.as_millis() as u64).into(),
-                _ => constant(event, column),
+                _ => example_value(event, column),
             };
             (column.name().as_bytes().into(), value)
         });
         Example {
             event,
-            columns: defaults.chain(given.iter().map(|(name, value)| (name.into(), value.view()))).collect(),
+            columns: defaults
+                .chain(given.iter().map(|(name, value)| (name.into(), value.as_borrowed())))
+                .collect(),
         }
     }
 }
@@ -83,12 +85,12 @@ impl EventType {
         Value::object(columns.map(|column| match (self, column) {
             (_, PeerName) => (column.name(), "127.0.0.1:52918".into()),
             (EventType::ClientCheckAclComplete, Topic) => (column.name(), "t/1".into()),
-            _ => (column.name(), constant(self, column)),
+            _ => (column.name(), example_value(self, column)),
         }))
     }
 }
 
-fn constant(event: EventType, column: Column) -> Value<'static> {
+fn example_value(event: EventType, column: Column) -> Value<'static> {
     let is_delivery = event.has(Column::FromClientId);
     let expiry = ("Session-Expiry-Interval", Value::Int(7200));
     match column {
@@ -117,23 +119,23 @@ fn constant(event: EventType, column: Column) -> Value<'static> {
         Column::Action => "publish".into(),
         Column::IsCache => "false".into(),
         Column::Result => "allow".into(),
-        Column::PubProps => properties([
+        Column::PubProps => example_properties([
             ("Payload-Format-Indicator", Value::Int(0)),
             ("Message-Expiry-Interval", Value::Int(30)),
         ]),
-        Column::PubackProps => properties([("Reason-String", "OK".into())]),
-        Column::ConnProps => properties([expiry, ("Receive-Maximum", Value::Int(32))]),
-        Column::DisconnProps => properties([
+        Column::PubackProps => example_properties([("Reason-String", "OK".into())]),
+        Column::ConnProps => example_properties([expiry, ("Receive-Maximum", Value::Int(32))]),
+        Column::DisconnProps => example_properties([
             expiry,
             ("Reason-String", "Redirect to another server".into()),
             ("Server Reference", "192.168.22.129".into()),
         ]),
-        Column::SubProps | Column::UnsubProps => properties([]),
+        Column::SubProps | Column::UnsubProps => example_properties([]),
         _ => Value::Missing,
     }
 }
 
-fn properties<const N: usize>(own: [(&'static str, Value<'static>); N]) -> Value<'static> {
+fn example_properties<const N: usize>(own: [(&'static str, Value<'static>); N]) -> Value<'static> {
     let member = |key: &'static str, value: &'static str| Value::object([(key, value.into())]);
     let pairs = Value::array([member("key", "foo"), member("value", "bar")]);
     Value::object(

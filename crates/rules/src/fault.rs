@@ -1,14 +1,14 @@
-//! The errors of a run, and the limits that end one.
+//! The errors of a rule's run, and the limits that abort a run.
 
 use std::fmt;
 
 /// Maximum nesting of arrays and objects. It bounds every recursion over a value.
 pub(crate) const DEPTH_MAX: usize = 128;
-/// Steps of one run: operators, visited elements, and moves of a regular expression.
+/// Maximum number of steps in one run: operators, visited elements, and moves of a regular expression.
 pub(crate) const STEPS_MAX: usize = 10_000_000;
-/// Bytes of all values that one run reads or makes.
+/// Maximum total size in bytes of all values that one run reads or creates.
 pub(crate) const BYTES_MAX: usize = 64 << 20;
-/// Both limits grow by this number for each byte of the payload, so that a rule can forward any message.
+/// The step and byte limits grow by this number for each byte of the payload, so that a rule can forward any message.
 pub(crate) const PAYLOAD_FACTOR: usize = 8;
 
 /// An error while a rule runs. The rule has no result for that event.
@@ -23,7 +23,7 @@ impl Fault {
 
     /// Puts the name of a clause or function before the cause.
     #[cold]
-    pub(crate) fn within(self, place: &str) -> Fault {
+    pub(crate) fn prefixed_with(self, place: &str) -> Fault {
         Fault::new(format!("{place}: {self}"))
     }
 
@@ -67,7 +67,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Fails if a value of this size could not be paid for. It is called before the value is allocated.
+    /// Fails if a value of this size would exceed the budget. Call it before the value is allocated.
     #[inline]
     pub(crate) fn check_bytes(&self, bytes: usize) -> Result<(), Fault> {
         if bytes > self.bytes { Err(Fault::new("the limit of memory is exceeded")) } else { Ok(()) }

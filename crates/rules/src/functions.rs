@@ -1,5 +1,5 @@
-//! The functions of the language. Each file has the rows of its topic. A row is all that the compiler, the reference page and
-//! the test of its example know about a function.
+//! The built-in functions of the rule language. Each file has a table for one topic. A row of a table holds all that the
+//! compiler, the reference page and the test of the example need to know about one function.
 
 mod bits;
 mod call;
@@ -14,7 +14,7 @@ mod term;
 mod text;
 mod time;
 
-pub(crate) use call::{Call, Function, Needs};
+pub(crate) use call::{Call, Function, Preparation};
 pub(crate) use collection::sublist;
 
 use crate::fault::Fault;
@@ -41,7 +41,7 @@ pub fn signatures() -> impl Iterator<Item = &'static str> {
 pub(crate) fn find(name: &str, arguments: usize) -> Result<&'static Function, Fault> {
     let similar =
         GROUPS.iter().flat_map(|(_, functions)| *functions).filter(|it| it.name().eq_ignore_ascii_case(name));
-    similar.clone().find(|it| it.name() == name && it.takes(arguments)).ok_or_else(|| {
+    similar.clone().find(|it| it.name() == name && it.accepts_argument_count(arguments)).ok_or_else(|| {
         match similar.map(|it| it.signature).collect::<Vec<_>>().join(" or ").as_str() {
             "" => Fault::new(format!("there is no function `{name}`")),
             forms => Fault::new(format!("the call of `{name}` must have the form {forms}")),

@@ -1,4 +1,4 @@
-//! The outside world of a rule: time, randomness and the values that outlive a run.
+//! The environment of a rule: time, randomness and the stored values that outlive a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use crate::fault::Fault;
 use crate::value::Value;
 
-/// The node that runs a rule. Only the functions that need it call it.
+/// The services of the node that runs a rule: clock, random numbers and stored values. They are called only on demand.
 pub trait Host {
     /// The time since 1970.
     fn now(&self) -> Duration;
     /// 64 random bits.
     fn random(&mut self) -> u64;
-    /// The seconds by which local time is ahead of UTC at a moment.
+    /// The offset of local time from UTC at the given time, in seconds.
     fn utc_offset(&self, unix_seconds: i64) -> i32;
-    /// The name of the node, for the example event of a test.
-    fn node(&self) -> &str;
-    /// Calls `access` once with a memory. The host may hold a lock meanwhile.
-    fn memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory));
+    /// The name of the node. It appears in the example event with which a user tests a rule.
+    fn node_name(&self) -> &str;
+    /// Calls `access` once with the key-value store of the scope. The host may hold a lock during the call.
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory));
 }
 
-/// The owner of a memory.
+/// The scope of a key-value store of rules: one connection or the whole node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryScope {
     /// `proc_dict_*`: the connection that caused the event.
@@ -29,25 +29,25 @@ pub enum MemoryScope {
     Node,
 }
 
-/// Values by key, within a limit of bytes. Storing beyond the limit is a fault, so no value vanishes unnoticed.
+/// A key-value store with a size limit. A write beyond the limit is a fault, so no value is evicted silently.
 #[derive(Debug)]
 pub struct Memory {
-    /// Keys and values are encoded.
+    /// The stored entries, with keys and values in the format of `Value::encode`.
     entries: BTreeMap<Box<[u8]>, Box<[u8]>>,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// The memory of an entry without its key and value.
+/// The memory overhead of one entry in bytes, in addition to its key and value.
 const ENTRY_BYTES: usize = 64;
 
 impl Memory {
-    /// Makes an empty memory, without an allocation.
+    /// Creates an empty store without allocating.
     pub const fn new(bytes_max: usize) -> Memory {
         Memory { entries: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
-    /// Tells whether the host can drop the memory without a loss.
+    /// Tells whether no value is stored, so that the host can drop the store.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -56,7 +56,7 @@ impl Memory {
         decode(self.entries.get(&encode(key))?)
     }
 
-    /// Returns the former value.
+    /// Stores a value, and returns the previous value of the key.
     pub(crate) fn put(&mut self, key: &Value, value: &Value) -> Result<Option<Value<'static>>, Fault> {
         let (key, value) = (encode(key), encode(value));
         let bytes = match self.entries.get(&key) {
@@ -70,7 +70,7 @@ impl Memory {
         Ok(self.entries.insert(key, value).and_then(|former| decode(&former)))
     }
 
-    /// Returns the former value.
+    /// Removes a key, and returns its value.
     pub(crate) fn remove(&mut self, key: &Value) -> Option<Value<'static>> {
         let (key, former) = self.entries.remove_entry(&encode(key))?;
         self.bytes -= ENTRY_BYTES + key.len() + former.len();

@@ -1,21 +1,21 @@
-//! One event, as all rules that match it share it.
+//! The input of rules: one event, which is shared by all rules that match it.
 
 use std::cell::{OnceCell, RefCell};
 
 use crate::event::{Column, Columns};
 use crate::fault::{Budget, Fault};
 use crate::json::{Json, JsonError, Tape};
-use crate::path::{self, Step};
+use crate::path::{self, PathSegment};
 use crate::value::{Object, Value};
 
-/// The columns of an event. Its payload is scanned when the first rule looks into it, and never again.
+/// The columns of an event. The payload is scanned as JSON only once, when the first rule reads a field of it.
 pub struct Input<'a> {
     columns: &'a dyn Columns<'a>,
-    /// All columns of the event of a test, which may have any names.
+    /// All columns of the example event, if a user tests a rule. These columns may have any names.
     pub(crate) example: Option<&'a Object<'a>>,
     pub(crate) payload: Value<'a>,
     scanned: OnceCell<Result<(), JsonError>>,
-    /// It is filled in place, because it is large.
+    /// The index of the JSON values in the payload. The tape is large, so it is filled in place.
     tape: RefCell<Tape>,
 }
 
@@ -33,12 +33,12 @@ impl<'a> Input<'a> {
     }
 
     /// Returns an object of all columns: `*` without `metadata`.
-    pub fn all(&self) -> Value<'a> {
-        Value::Object(self.object(0))
+    pub fn all_columns(&self) -> Value<'a> {
+        Value::Object(self.columns_object(0))
     }
 
-    /// Returns all columns, with capacity for more members.
-    pub(crate) fn object(&self, more: usize) -> Object<'a> {
+    /// Returns all columns as an object, with spare capacity for `more` members.
+    pub(crate) fn columns_object(&self, more: usize) -> Object<'a> {
         if let Some(example) = self.example {
             return example.clone();
         }
@@ -51,7 +51,7 @@ impl<'a> Input<'a> {
 
     #[inline]
     pub(crate) fn column(&self, column: Column) -> Value<'_> {
-        if column == Column::Payload { self.payload.view() } else { self.columns.column(column) }
+        if column == Column::Payload { self.payload.as_borrowed() } else { self.columns.column(column) }
     }
 
     /// Tells whether the payload is a text that holds JSON.
@@ -61,9 +61,9 @@ impl<'a> Input<'a> {
 
     /// Returns the value at a path in the payload. A text that is not JSON is a fault.
     #[inline]
-    pub(crate) fn read_payload(&self, path: &[Step], budget: &mut Budget) -> Result<Value<'_>, Fault> {
+    pub(crate) fn read_payload(&self, path: &[PathSegment], budget: &mut Budget) -> Result<Value<'_>, Fault> {
         let Some(text) = self.payload.as_bytes() else { return path::get(&self.payload, path, budget) };
-        self.scan(text).map_err(|error| Fault::from(error).within("payload"))?;
+        self.scan(text).map_err(|error| Fault::from(error).prefixed_with("payload"))?;
         path::get_in_json(Json::root(text, &self.tape.borrow()), path, budget)
     }
 

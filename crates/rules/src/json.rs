@@ -1,16 +1,17 @@
-//! Reading JSON without building a tree. One pass validates a text and notes the positions of its values.
+//! Reading JSON without building a tree. One pass validates a text and records the positions of its values.
 //!
-//! A rule then converts only the values that it names. Integers keep all their digits, and texts without escapes are borrowed.
+//! A rule then converts only the values that it uses. Integers keep all their digits, and texts without escapes are
+//! borrowed.
 
 mod scan;
 
 pub(crate) use scan::{JsonError, Tape};
-use scan::{Node, unescape};
+use scan::{TapeEntry, unescape};
 
 use crate::fault::{Budget, Fault};
 use crate::value::{Text, VALUE_BYTES, Value, number};
 
-/// Converts a whole text.
+/// Parses a whole JSON text into a value.
 pub(crate) fn parse<'t>(text: &'t [u8], budget: &mut Budget) -> Result<Value<'t>, Fault> {
     budget.spend_steps(text.len() / SCANNED_BYTES_PER_STEP)?;
     let mut tape = Tape::default();
@@ -19,7 +20,7 @@ pub(crate) fn parse<'t>(text: &'t [u8], budget: &mut Budget) -> Result<Value<'t>
 }
 
 impl<'t> Value<'t> {
-    /// Reads a text that is JSON, within the limits of a rule.
+    /// Parses a JSON text, within the depth and size limits of a rule.
     pub fn from_json(text: &'t [u8]) -> Option<Value<'t>> {
         parse(text, &mut Budget::new(text.len())).ok()
     }
@@ -31,16 +32,16 @@ pub(crate) fn is_valid(text: &[u8]) -> bool {
     Tape::default().scan(text).is_ok()
 }
 
-/// One value in a scanned text.
+/// A reference to one value in a scanned JSON text.
 #[derive(Clone, Copy)]
 pub(crate) struct Json<'t, 'n> {
     text: &'t [u8],
-    /// The node of the value, and then those of its descendants.
-    nodes: &'n [Node],
+    /// The tape entry of this value, followed by the entries of all values nested in it.
+    nodes: &'n [TapeEntry],
 }
 
 impl<'t, 'n> Json<'t, 'n> {
-    /// The tape must have scanned this text without an error.
+    /// Returns the top-level value. `tape` must have scanned `text` without an error.
     pub(crate) fn root(text: &'t [u8], tape: &'n Tape) -> Self {
         Json { text, nodes: tape.nodes() }
     }
@@ -49,15 +50,15 @@ impl<'t, 'n> Json<'t, 'n> {
         self.first_byte() == b'"'
     }
 
-    /// Finds a member of an object. The last of several equal keys counts.
+    /// Finds a member of an object. If a key occurs several times, the last member wins.
     #[inline]
     pub(crate) fn member(self, key: &[u8], budget: &mut Budget) -> Result<Option<Self>, Fault> {
         let (mut found, mut steps) = (None, 0);
         if self.first_byte() == b'{' {
             for child in self.children() {
                 let node = &child.nodes[0];
-                steps += if node.key_has_escapes { node.key().len() } else { 1 };
-                if (node.key().len() == key.len() || node.key_has_escapes) && *child.key() == *key {
+                steps += if node.key_has_escapes { node.key_range().len() } else { 1 };
+                if (node.key_range().len() == key.len() || node.key_has_escapes) && *child.key() == *key {
                     found = Some(child);
                 }
             }
@@ -71,7 +72,7 @@ impl<'t, 'n> Json<'t, 'n> {
         self.children().take_while(move |_| self.first_byte() == b'[')
     }
 
-    /// Converts the value. The caller pays for the result.
+    /// Converts the JSON into a `Value`. The caller must charge the result to the budget.
     #[inline]
     pub(crate) fn to_value(self, budget: &Budget) -> Result<Value<'t>, Fault> {
         budget.check_bytes(self.nodes.len() * VALUE_BYTES)?;
@@ -79,7 +80,7 @@ impl<'t, 'n> Json<'t, 'n> {
     }
 
     fn convert(self) -> Result<Value<'t>, Fault> {
-        Ok(match &self.text[self.nodes[0].value()] {
+        Ok(match &self.text[self.nodes[0].value_range()] {
             [b'"', inside @ .., _] if inside.contains(&b'\\') => unescape(inside).into(),
             [b'"', inside @ .., _] => inside.into(),
             [b't', ..] => Value::Bool(true),
@@ -94,12 +95,12 @@ impl<'t, 'n> Json<'t, 'n> {
     }
 
     fn first_byte(self) -> u8 {
-        self.text[self.nodes[0].value().start]
+        self.text[self.nodes[0].value_range().start]
     }
 
     #[inline]
     fn key(self) -> Text<'t> {
-        let key = &self.text[self.nodes[0].key()];
+        let key = &self.text[self.nodes[0].key_range()];
         if self.nodes[0].key_has_escapes { unescape(key).into() } else { key.into() }
     }
 

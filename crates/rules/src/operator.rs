@@ -13,14 +13,14 @@ pub(crate) enum Arithmetic {
     Subtract,
     Multiply,
     Divide,
-    /// `div`
+    /// Integer division, written as `div`.
     Quotient,
     /// The function `mod`.
     Remainder,
 }
 
 impl Arithmetic {
-    pub(crate) fn of(symbol: &str) -> Option<Arithmetic> {
+    pub(crate) fn from_symbol(symbol: &str) -> Option<Arithmetic> {
         Some(match symbol {
             "+" => Arithmetic::Add,
             "-" => Arithmetic::Subtract,
@@ -37,26 +37,26 @@ impl Arithmetic {
         match (self, a, b) {
             (Add, Value::Text(a), Value::Text(b)) => Ok([&**a, b].concat().into()),
             (Add, Value::Text(_), other) | (Add, other, Value::Text(_)) => {
-                Err(Fault::new(format!("`+` cannot join a text and {}", other.kind())))
+                Err(Fault::new(format!("`+` cannot join a text and {}", other.type_name())))
             }
             (Divide | Quotient | Remainder, _, Value::Int(0) | Value::Float(0.0)) => {
                 Err(Fault::new("division by zero"))
             }
-            (Add, ..) if are_integers => integers(a, b, i64::checked_add, |a, b| a + b),
-            (Subtract, ..) if are_integers => integers(a, b, i64::checked_sub, |a, b| a - b),
-            (Multiply, ..) if are_integers => integers(a, b, i64::checked_mul, |a, b| a * b),
-            (Quotient, ..) => integers(a, b, i64::checked_div, |a, b| a / b),
-            (Remainder, ..) => integers(a, b, i64::checked_rem, |a, b| a % b),
-            (Add, ..) => number::float(a.to_float()? + b.to_float()?),
-            (Subtract, ..) => number::float(a.to_float()? - b.to_float()?),
-            (Multiply, ..) => number::float(a.to_float()? * b.to_float()?),
-            (Divide, ..) => number::float(a.to_float()? / b.to_float()?),
+            (Add, ..) if are_integers => apply_to_integers(a, b, i64::checked_add, |a, b| a + b),
+            (Subtract, ..) if are_integers => apply_to_integers(a, b, i64::checked_sub, |a, b| a - b),
+            (Multiply, ..) if are_integers => apply_to_integers(a, b, i64::checked_mul, |a, b| a * b),
+            (Quotient, ..) => apply_to_integers(a, b, i64::checked_div, |a, b| a / b),
+            (Remainder, ..) => apply_to_integers(a, b, i64::checked_rem, |a, b| a % b),
+            (Add, ..) => number::checked_float(a.to_float()? + b.to_float()?),
+            (Subtract, ..) => number::checked_float(a.to_float()? - b.to_float()?),
+            (Multiply, ..) => number::checked_float(a.to_float()? * b.to_float()?),
+            (Divide, ..) => number::checked_float(a.to_float()? / b.to_float()?),
         }
     }
 }
 
-/// Applies `small` to two integers, or `large` if 64 bits are too few.
-pub(crate) fn integers(
+/// Applies the operation `small` to two integers, or the operation `large` if 64 bits would overflow.
+pub(crate) fn apply_to_integers(
     a: &Value,
     b: &Value,
     small: fn(i64, i64) -> Option<i64>,
@@ -67,7 +67,7 @@ pub(crate) fn integers(
     {
         return Ok(Value::Int(result));
     }
-    number::integer(large(a.to_big()?, b.to_big()?))
+    number::checked_integer(large(a.to_big_int()?, b.to_big_int()?))
 }
 
 pub(crate) fn negate(value: &Value) -> Result<Value<'static>, Fault> {
@@ -82,14 +82,14 @@ pub(crate) enum Comparison {
     LessOrEqual,
     Greater,
     GreaterOrEqual,
-    /// `=~`
+    /// `=~`: a topic matches a topic filter.
     Matches,
     /// `~=` is in the grammar, but has no meaning.
     Reserved,
 }
 
 impl Comparison {
-    pub(crate) fn of(symbol: &str) -> Option<Comparison> {
+    pub(crate) fn from_symbol(symbol: &str) -> Option<Comparison> {
         Some(match symbol {
             "=" => Comparison::Equal,
             "!=" | "<>" => Comparison::Unequal,
@@ -109,9 +109,9 @@ impl Comparison {
             (Value::Missing, Value::Missing) => Ordering::Equal,
             (Value::Missing, _) | (_, Value::Missing) => return Ok(self == Comparison::Unequal),
             _ if self == Comparison::Matches => return topic_matches(a, b),
-            (Value::Text(a), _) => order_of_text(a, b)?,
-            (_, Value::Text(b)) => order_of_text(b, a)?.reverse(),
-            _ => a.order(b),
+            (Value::Text(a), _) => compare_text_with(a, b)?,
+            (_, Value::Text(b)) => compare_text_with(b, a)?.reverse(),
+            _ => a.compare(b),
         };
         Ok(match self {
             Comparison::Equal | Comparison::Matches => order.is_eq(),
@@ -125,24 +125,24 @@ impl Comparison {
     }
 }
 
-/// A text is read as a number beside a number. Beside a text, `true`, `false` and `null` count as their names.
-fn order_of_text(text: &[u8], other: &Value) -> Result<Ordering, Fault> {
-    Ok(match other.word() {
+/// Compares a text with a value: as a number if the value is a number, and with the name of `true`, `false` or `null`.
+fn compare_text_with(text: &[u8], other: &Value) -> Result<Ordering, Fault> {
+    Ok(match other.atom_name() {
         Some(word) => text.cmp(word.as_bytes()),
-        None if other.is_number() => number::parse(text)?.order(other),
-        None => Value::from(text).order(other),
+        None if other.is_number() => number::parse(text)?.compare(other),
+        None => Value::from(text).compare(other),
     })
 }
 
 fn topic_matches(topic: &Value, filter: &Value) -> Result<bool, Fault> {
     let [topic, filter] = [topic, filter].map(|it| match it.as_bytes() {
         Some(text) => Ok(String::from_utf8_lossy(text)),
-        None => it.word().map(Into::into).ok_or_else(|| it.is_not("a text beside `=~`")),
+        None => it.atom_name().map(Into::into).ok_or_else(|| it.type_error("a text beside `=~`")),
     });
     Ok(filter_matches(&filter?, &topic?))
 }
 
-/// Matches a filter that nobody has validated. `#` is no wildcard before the last level.
+/// Matches a topic against an unvalidated filter. `#` is a wildcard only in the last level.
 pub(crate) fn filter_matches(filter: &str, topic: &str) -> bool {
     mqtt::topic::matches(filter, topic) && (!filter.contains("#/") || filter == topic)
 }

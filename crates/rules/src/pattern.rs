@@ -8,7 +8,7 @@ mod compile;
 mod parse;
 mod search;
 
-use compile::Code;
+use compile::Bytecode;
 use search::Search;
 
 use crate::fault::{Budget, Fault};
@@ -16,18 +16,18 @@ use crate::fault::{Budget, Fault};
 /// A compiled regular expression.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
-    code: Code,
+    code: Bytecode,
     cost: usize,
 }
 
 impl Pattern {
     pub(crate) fn new(text: &[u8]) -> Result<Pattern, Fault> {
-        let code = parse::parse(text).and_then(|tree| Code::new(&tree));
+        let code = parse::parse(text).and_then(|tree| Bytecode::new(&tree));
         let code = code.map_err(|cause| Fault::new(format!("invalid regular expression: {cause}")))?;
         Ok(Pattern { cost: code.work + 20 * text.len(), code })
     }
 
-    /// The steps that compiling took.
+    /// The cost of compiling the pattern, in budget steps.
     pub(crate) fn cost(&self) -> usize {
         self.cost
     }
@@ -50,7 +50,7 @@ impl Pattern {
             let mut rest = replacement;
             while !rest.is_empty() {
                 let piece;
-                (piece, rest) = first_piece(rest, &search)
+                (piece, rest) = next_replacement_piece(rest, &search)
                     .ok_or_else(|| Fault::new("the new text has an invalid `\\g`"))?;
                 budget.check_bytes(out.len() + piece.len())?;
                 out.extend_from_slice(piece);
@@ -62,14 +62,13 @@ impl Pattern {
 }
 
 /// Returns the bytes for the first character or reference of a replacement, and the rest of the replacement.
-fn first_piece<'t>(replacement: &'t [u8], search: &Search<'t>) -> Option<(&'t [u8], &'t [u8])> {
+fn next_replacement_piece<'t>(replacement: &'t [u8], search: &Search<'t>) -> Option<(&'t [u8], &'t [u8])> {
     let (group, rest) = match replacement {
         [b'&', rest @ ..] => (0, rest),
-        [b'\\', b'g', b'{', rest @ ..] => {
-            parse::number(rest).and_then(|(group, rest)| Some((group, rest.strip_prefix(b"}")?)))?
-        }
-        [b'\\', b'g', rest @ ..] => parse::number(rest)?,
-        [b'\\', b'1'..=b'9', ..] => parse::number(&replacement[1..])?,
+        [b'\\', b'g', b'{', rest @ ..] => parse::parse_leading_number(rest)
+            .and_then(|(group, rest)| Some((group, rest.strip_prefix(b"}")?)))?,
+        [b'\\', b'g', rest @ ..] => parse::parse_leading_number(rest)?,
+        [b'\\', b'1'..=b'9', ..] => parse::parse_leading_number(&replacement[1..])?,
         [b'\\', _, ..] => return replacement[1..].split_at_checked(1),
         _ => return replacement.split_at_checked(1),
     };

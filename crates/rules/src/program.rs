@@ -6,71 +6,71 @@ use crate::event::Column;
 use crate::fault::Fault;
 use crate::functions::Function;
 use crate::operator::{Arithmetic, Comparison};
-use crate::path::Step;
+use crate::path::PathSegment;
 use crate::pattern::Pattern;
 use crate::value::Value;
 
-/// The stages of a run, in their order.
+/// The compiled form of a statement: its stages in the order of execution.
 #[derive(Debug)]
 pub(crate) struct Program {
-    /// The fields and `WHERE`.
+    /// The fields of `SELECT` or `FOREACH`, and the `WHERE` condition.
     pub filter: Filter,
-    /// The array of `FOREACH`, and `INCASE`. Each element takes the next slot.
-    pub each: Option<(Source, Filter)>,
-    pub output: Output,
+    /// The array of `FOREACH`, and the `INCASE` condition. The current element is put into the next stack slot.
+    pub each: Option<(ValueSource, Filter)>,
+    pub output: OutputPlan,
 }
 
 #[derive(Debug)]
 pub(crate) struct Filter {
-    /// Each expression fills the next slot.
+    /// The expressions to evaluate before the condition. The value of each goes into the next stack slot.
     pub slots: Vec<Expr>,
     pub condition: Option<Condition>,
 }
 
-/// The plan of one result.
+/// The instructions for building one result object of a rule.
 #[derive(Debug)]
-pub(crate) struct Output {
-    /// The fields of `DO`, and nested members of the result.
+pub(crate) struct OutputPlan {
+    /// The expressions for the fields of `DO` and for nested members of the result. Each fills one stack slot.
     pub slots: Vec<Expr>,
-    /// Whether the members are added to all columns of the event.
+    /// Whether the result also contains all columns of the event, as with `SELECT *`.
     pub has_star: bool,
-    /// Sorted by name.
-    pub members: Vec<Member>,
+    /// The members of the result object, sorted by name.
+    pub members: Vec<OutputMember>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct OutputMember {
     pub name: String,
-    pub source: Source,
+    pub source: ValueSource,
     /// Whether the value can be moved out of its slot.
     pub is_last_use: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Source {
+pub(crate) enum ValueSource {
     Missing,
     Column(Column),
     Slot(usize),
-    /// `metadata`, or a name that only the event of a test can have.
+    /// `metadata`, or a column name that can exist only in the example event with which a user tests a rule.
     Other(Box<str>),
 }
 
 #[derive(Debug)]
 pub(crate) enum Expr {
     Constant(Value<'static>),
-    Source(Source),
-    Read(Source, Route),
-    /// `payload.x`, which fails if the payload is a text that is not JSON. EMQ X 4.4 decodes only one such text in a run,
-    /// even if an alias replaces the payload. That text is `decoded`.
+    Source(ValueSource),
+    Read(ValueSource, DynamicPath),
+    /// Reads `payload.x`, and fails if the payload is a text that is not JSON. EMQ X 4.4 decodes only one payload text in a
+    /// run, even if an alias replaces the payload later. `decoded` is the source of that text.
     ReadPayload {
-        source: Source,
-        decoded: Source,
-        route: Route,
+        source: ValueSource,
+        decoded: ValueSource,
+        route: DynamicPath,
     },
-    /// A copy of a value with changes along paths.
+    /// A copy of `base` in which the values at some paths are replaced.
     Update {
         base: Box<Expr>,
-        changes: Vec<(Arc<Route>, Source)>,
+        changes: Vec<(Arc<DynamicPath>, ValueSource)>,
     },
     Slice(Box<Expr>, i64, i64),
     Range(i64, i64),
@@ -105,10 +105,10 @@ pub(crate) enum Condition {
     Or(Vec<Condition>),
 }
 
-/// A path whose indices may be computed.
+/// A path such as `a.b[i]`, whose array indexes may be computed at run time.
 #[derive(Debug, Default)]
-pub(crate) struct Route {
-    pub steps: Vec<Step<'static>>,
-    /// The positions of the steps that are computed, each with its expression.
+pub(crate) struct DynamicPath {
+    pub steps: Vec<PathSegment<'static>>,
+    /// The indexes that are computed at run time: the position in `steps`, and the expression for it.
     pub variables: Vec<(usize, Expr)>,
 }

@@ -1,23 +1,23 @@
-//! The names that the results of a statement can have, so that a placeholder can be checked before any event occurs.
+//! The field names that the results of a statement can have, so that a placeholder can be checked before any event occurs.
 
 use crate::event::Column;
-use crate::path::Step;
+use crate::path::PathSegment;
 use crate::syntax::{Field, Query, Segment};
 use crate::value::Value;
 
-/// Paths such as `clientid` and `payload.celsius`. Each stands for a value of any depth.
+/// The paths that a statement selects, such as `clientid` and `payload.celsius`. Each includes all values nested below it.
 #[derive(Clone, Debug)]
 pub struct Selection(Vec<String>);
 
 impl Selection {
-    /// `columns` are those of the events in `FROM`.
-    pub(crate) fn of(query: &Query, columns: &[Column]) -> Selection {
+    /// Collects the paths that a query selects. `columns` are the columns of the events in `FROM`.
+    pub(crate) fn from_query(query: &Query, columns: &[Column]) -> Selection {
         let output = query.each.as_ref().map_or(&query.fields, |each| &each.fields);
-        let mut paths = targets(output);
+        let mut paths = output_paths(output);
         if output.is_empty() || output.iter().any(|field| matches!(field, Field::Star { .. })) {
             paths.extend(columns.iter().map(|column| column.name()).chain(["metadata"]).map(str::to_owned));
             if query.each.is_some() {
-                paths.extend(targets(&query.fields));
+                paths.extend(output_paths(&query.fields));
                 let has_alias = matches!(query.fields.last(), Some(Field::Value { alias: Some(_), .. }));
                 paths.extend((!has_alias).then(|| "item".to_owned()));
             }
@@ -33,14 +33,14 @@ impl Selection {
         self.0.iter().map(String::as_str)
     }
 
-    /// Tells whether the placeholder with this name can have a value: it lies within a selected path, or contains one.
+    /// Tells whether the placeholder `name` can have a value, because it is inside a selected path or is a parent of one.
     pub fn covers(&self, name: &str) -> bool {
         self.paths().any(|path| path.split('.').zip(name.split('.')).all(|(a, b)| a == b))
     }
 }
 
-/// Returns the path that each field writes, up to its first index.
-fn targets(fields: &[Field]) -> Vec<String> {
+/// Returns the path in the result that each field writes to, cut off at its first array index.
+fn output_paths(fields: &[Field]) -> Vec<String> {
     let target = |(field, number): (&Field, usize)| {
         let Field::Value { node, alias } = field else { return None };
         let Some(path) = alias.as_ref().or(node.path()) else {
@@ -48,7 +48,7 @@ fn targets(fields: &[Field]) -> Vec<String> {
             return Some(constant.map_or_else(|| format!("_v_{number}"), str::to_owned));
         };
         let keys = path.segments.iter().map_while(|segment| match segment {
-            Segment::Fixed(Step::Key(key)) => str::from_utf8(key).ok(),
+            Segment::Fixed(PathSegment::Key(key)) => str::from_utf8(key).ok(),
             _ => None,
         });
         Some(Vec::from_iter([path.name].into_iter().chain(keys)).join("."))

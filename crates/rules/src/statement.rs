@@ -27,28 +27,28 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// Compiles a statement. Only its syntax can be wrong: unknown functions, columns and events are warnings.
+    /// Compiles a statement. Only syntax errors make this fail: unknown functions, columns and events cause warnings.
     pub fn compile(sql: &str) -> Result<Statement, SyntaxError> {
         let query = syntax::parse(sql)?;
         let topics: Vec<String> = query.topics.iter().map(|(_, topic)| (*topic).to_owned()).collect();
         let columns = columns_of(&topics);
-        let mut warnings = Warnings::of(sql, &query, &columns);
+        let mut warnings = Warnings::from_query(sql, &query, &columns);
         let program = compile(&query, &columns, &mut warnings);
-        let selection = Selection::of(&query, &columns);
+        let selection = Selection::from_query(&query, &columns);
         Ok(Statement { topics, warnings: warnings.into_texts(), selection, program })
     }
 
-    /// The filters and events of `FROM`, as they are written. There is at least one, and they need not be valid.
+    /// The topic filters and event names of `FROM`, as written. The list is never empty, but may contain invalid entries.
     pub fn topics(&self) -> &[String] {
         &self.topics
     }
 
-    /// The traps in the statement, each with its line and column.
+    /// Warnings about likely mistakes in the statement, each with its line and column.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// The names that its results can have.
+    /// The field names that the results of the statement can have.
     pub fn selection(&self) -> &Selection {
         &self.selection
     }
@@ -71,20 +71,21 @@ impl Statement {
         Ok(self.test_with(ctx, host, |_, _| ())?.map(|(json, ())| json))
     }
 
-    /// As [`Statement::test`], and passes the columns of the event and the results to `inspect`.
+    /// Like [`Statement::test`], but also passes the columns of the event and the results to `inspect`.
     pub fn test_with<T>(
         &self,
         ctx: &str,
         host: &mut dyn Host,
         inspect: impl FnOnce(&Object<'_>, &[Value<'_>]) -> T,
     ) -> Result<Option<(String, T)>, Fault> {
-        let ctx = json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.within("ctx"))?;
-        let Value::Object(given) = &ctx else { return Err(ctx.is_not("an object").within("ctx")) };
+        let ctx =
+            json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.prefixed_with("ctx"))?;
+        let Value::Object(given) = &ctx else { return Err(ctx.type_error("an object").prefixed_with("ctx")) };
         let topic = ctx.get("topic").and_then(Value::as_str).unwrap_or_default();
         if !self.topics.iter().any(|filter| filter.starts_with(EVENTS) || filter_matches(filter, topic)) {
             return Ok(None);
         }
-        let example = Example::new(EventType::of_topic(&self.topics[0]), given, host);
+        let example = Example::new(EventType::from_topic(&self.topics[0]), given, host);
         let mut input = Input::new(&example);
         input.example = Some(&example.columns);
         let results = run(&self.program, &input, "test_rule", host)?;
@@ -99,7 +100,7 @@ impl Statement {
 /// Returns the columns that at least one of the selected events has.
 fn columns_of(topics: &[String]) -> Vec<Column> {
     let selects = |topic: &str, event: EventType| {
-        EventType::of_topic(topic) == event || filter_matches(topic, event.topic())
+        EventType::from_topic(topic) == event || filter_matches(topic, event.topic())
     };
     let events: Vec<_> = EventType::ALL
         .into_iter()

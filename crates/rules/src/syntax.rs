@@ -1,4 +1,4 @@
-//! The syntax tree of a statement. The grammar is that of EMQ X 4.4, so a rule that is made here also works there.
+//! The syntax tree of a statement. The grammar is that of EMQ X 4.4, so a rule written for FlockMQ also works in 4.4.
 
 mod lexer;
 mod parser;
@@ -8,12 +8,12 @@ use std::fmt;
 pub(crate) use parser::parse;
 
 use crate::operator::{Arithmetic, Comparison};
-use crate::path::Step;
+use crate::path::PathSegment;
 use crate::value::Value;
 
-/// Maximum length of a statement.
+/// Maximum length of a statement in bytes.
 pub(crate) const SQL_BYTES_MAX: usize = 256 << 10;
-/// Maximum nesting of expressions, and maximum length of a path. It bounds every recursion over a statement.
+/// Maximum nesting depth of expressions, and maximum length of a path. This limits all recursion over a statement.
 pub(crate) const NESTING_MAX: usize = 64;
 /// Maximum number of fields in a clause.
 pub(crate) const FIELDS_MAX: usize = 2000;
@@ -21,11 +21,11 @@ pub(crate) const FIELDS_MAX: usize = 2000;
 /// The reason for refusing a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// Counts from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// Counts characters from 1.
+    /// The column in characters, starting at 1.
     pub column: usize,
-    /// The expected and the found text, without the position.
+    /// A description of the expected text and the text that was found, without the position.
     pub message: String,
 }
 
@@ -47,54 +47,54 @@ impl std::error::Error for SyntaxError {}
 
 pub(crate) struct Query<'s> {
     pub fields: Vec<Field<'s>>,
-    /// `None` for `SELECT`.
-    pub each: Option<Each<'s>>,
-    /// Each topic with its offset in the statement.
+    /// The clauses that only `FOREACH` has. `None` for `SELECT`.
+    pub each: Option<ForeachClauses<'s>>,
+    /// The topics of `FROM`, each with its byte offset in the statement.
     pub topics: Vec<(usize, &'s str)>,
-    pub condition: Option<Node<'s>>,
+    pub condition: Option<ExprNode<'s>>,
 }
 
 /// The clauses `DO` and `INCASE`.
-pub(crate) struct Each<'s> {
+pub(crate) struct ForeachClauses<'s> {
     pub fields: Vec<Field<'s>>,
-    pub condition: Option<Node<'s>>,
+    pub condition: Option<ExprNode<'s>>,
 }
 
 pub(crate) enum Field<'s> {
     Star { at: usize },
-    Value { node: Node<'s>, alias: Option<Path<'s>> },
+    Value { node: ExprNode<'s>, alias: Option<Path<'s>> },
 }
 
 /// An expression, with its offset in the statement.
-pub(crate) struct Node<'s> {
+pub(crate) struct ExprNode<'s> {
     pub at: usize,
-    pub kind: Kind<'s>,
+    pub kind: ExprKind<'s>,
 }
 
-pub(crate) enum Kind<'s> {
+pub(crate) enum ExprKind<'s> {
     Constant(Value<'static>),
     Path(Path<'s>),
-    /// `a[2..4]`
+    /// A slice of an array, such as `a[2..4]`.
     Slice(Path<'s>, i64, i64),
-    /// `[2..4]`
+    /// A range of integers, such as `[2..4]`.
     Range(i64, i64),
-    Array(Vec<Node<'s>>),
-    Negate(Box<Node<'s>>),
-    /// Operations from left to right. Chains are flat, so that a long one is not a deep tree.
-    Arithmetic(Box<Node<'s>>, Vec<(Arithmetic, Node<'s>)>),
-    Compare(Comparison, Box<[Node<'s>; 2]>),
-    Call(&'s str, Vec<Node<'s>>),
+    Array(Vec<ExprNode<'s>>),
+    Negate(Box<ExprNode<'s>>),
+    /// A chain of operations, applied from left to right. The list is flat, so that a long chain is not a deep tree.
+    Arithmetic(Box<ExprNode<'s>>, Vec<(Arithmetic, ExprNode<'s>)>),
+    Compare(Comparison, Box<[ExprNode<'s>; 2]>),
+    Call(&'s str, Vec<ExprNode<'s>>),
     Case(Box<Case<'s>>),
-    In(Box<Node<'s>>, Vec<Node<'s>>),
-    Not(Box<Node<'s>>),
-    And(Vec<Node<'s>>),
-    Or(Vec<Node<'s>>),
+    In(Box<ExprNode<'s>>, Vec<ExprNode<'s>>),
+    Not(Box<ExprNode<'s>>),
+    And(Vec<ExprNode<'s>>),
+    Or(Vec<ExprNode<'s>>),
 }
 
 pub(crate) struct Case<'s> {
-    pub subject: Option<Node<'s>>,
-    pub branches: Vec<(Node<'s>, Node<'s>)>,
-    pub otherwise: Option<Node<'s>>,
+    pub subject: Option<ExprNode<'s>>,
+    pub branches: Vec<(ExprNode<'s>, ExprNode<'s>)>,
+    pub otherwise: Option<ExprNode<'s>>,
 }
 
 pub(crate) struct Path<'s> {
@@ -103,23 +103,23 @@ pub(crate) struct Path<'s> {
 }
 
 pub(crate) enum Segment<'s> {
-    Fixed(Step<'static>),
-    /// `[i]`
+    Fixed(PathSegment<'static>),
+    /// An array index that is given by a variable, such as `[i]`.
     Variable(Path<'s>),
 }
 
-impl<'s> Node<'s> {
-    /// Tells whether the node can only be a condition.
+impl<'s> ExprNode<'s> {
+    /// Tells whether the expression is `IN`, `NOT`, `AND` or `OR`, which are valid only as conditions.
     pub(crate) fn is_logical(&self) -> bool {
-        matches!(self.kind, Kind::In(..) | Kind::Not(_) | Kind::And(_) | Kind::Or(_))
+        matches!(self.kind, ExprKind::In(..) | ExprKind::Not(_) | ExprKind::And(_) | ExprKind::Or(_))
     }
 
-    /// Returns the path of a field that needs no alias.
+    /// Returns the path if the expression is a path or a slice. Such a field needs no alias.
     pub(crate) fn path(&self) -> Option<&Path<'s>> {
-        if let Kind::Path(path) | Kind::Slice(path, ..) = &self.kind { Some(path) } else { None }
+        if let ExprKind::Path(path) | ExprKind::Slice(path, ..) = &self.kind { Some(path) } else { None }
     }
 
     pub(crate) fn constant(&self) -> Option<&Value<'static>> {
-        if let Kind::Constant(value) = &self.kind { Some(value) } else { None }
+        if let ExprKind::Constant(value) = &self.kind { Some(value) } else { None }
     }
 }

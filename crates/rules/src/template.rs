@@ -1,17 +1,17 @@
 //! The templates of actions: text with placeholders such as `${payload.t}`.
 //!
-//! A template is parsed once, for its place in a request. A value is escaped for that place or refused, so the text of a
-//! device never changes the structure around it. A value is not searched for placeholders.
+//! A template is parsed once, for one part of a request (URL, header, body or topic). Each value is escaped for that part or
+//! refused, so text from a device cannot change the structure around it. Placeholders inside values are not expanded.
 
 use std::borrow::Cow;
 
 use crate::fault::{BYTES_MAX, Budget, Fault};
 use crate::json::{self, Json, Tape};
-use crate::path::{self, Step};
+use crate::path::{self, PathSegment};
 use crate::value::Value;
-use crate::value::print::{append, write_escaped, write_quoted};
+use crate::value::print::{append_formatted, write_escaped, write_quoted};
 
-/// Headers that decide where a request goes or where it ends.
+/// HTTP headers that control the routing or the framing of a request. A template must not set them.
 const FRAMING_HEADERS: [&str; 10] = [
     "host",
     "content-length",
@@ -25,18 +25,19 @@ const FRAMING_HEADERS: [&str; 10] = [
     "expect",
 ];
 
-/// The place of a template.
+/// The part of a request that a template fills, which decides how values are escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escape {
-    /// Values are written as they are.
+    /// Values are inserted without escaping.
     Plain,
-    /// A body or payload. A template of one or several JSON values gives JSON, an empty one gives the whole result, and any other is plain.
+    /// A body or payload. A template made of JSON values renders JSON, an empty template renders the whole result of the
+    /// rule, and any other template is plain text.
     Body,
     /// The path and query of a URL. Values are percent-encoded, except for the slashes of `${topic}`. Dot segments are refused.
     UrlPath,
-    /// The result must be a token, and must not frame the request.
+    /// The name of an HTTP header. It must be a valid token, and not a framing header such as `Content-Length`.
     HeaderName,
-    /// Control characters are refused.
+    /// The value of an HTTP header. Control characters are refused.
     HeaderValue,
     /// The result must be an MQTT topic name. It begins with `$` only if the template does.
     Topic,
@@ -46,25 +47,25 @@ pub enum Escape {
 #[derive(Clone, Debug)]
 pub struct Template {
     placeholders: Vec<Placeholder>,
-    /// The text behind the last placeholder.
+    /// The constant text after the last placeholder.
     end: String,
     escape: Escape,
-    /// The template is JSON lines, so no value may end a line.
+    /// Whether the template has the JSON Lines format, in which an inserted value must not contain a line break.
     has_lines: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Placeholder {
-    /// The text since the previous placeholder.
+    /// The constant text between the previous placeholder and this placeholder.
     before: String,
-    path: Vec<Step<'static>>,
+    path: Vec<PathSegment<'static>>,
     encoding: Encoding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Encoding {
     Plain,
-    /// Percent-encoding. Letters, digits and these characters stay.
+    /// Percent-encoding. Letters, digits and the given characters are not encoded.
     Percent(&'static [u8]),
     InJsonString,
     JsonKey,
@@ -74,7 +75,7 @@ enum Encoding {
 }
 
 impl Template {
-    /// Parses a template. It fails if the constant text is wrong for the place.
+    /// Parses a template. Fails if its constant text is invalid for the part of the request that `escape` names.
     pub fn new(text: &str, escape: Escape) -> Result<Template, String> {
         let constant =
             |text: &str| if escape == Escape::UrlPath { encode_url_constant(text) } else { text.to_owned() };
@@ -87,7 +88,7 @@ impl Template {
             };
             placeholders.push(Placeholder {
                 before: constant(before),
-                path: Step::keys(name.as_bytes()).collect(),
+                path: PathSegment::from_dotted_keys(name.as_bytes()).collect(),
                 encoding,
             });
             rest = after;
@@ -99,7 +100,7 @@ impl Template {
         }
         let sample: String =
             template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();
-        template.check(sample.as_bytes())?;
+        template.check_rendered(sample.as_bytes())?;
         Ok(template)
     }
 
@@ -112,7 +113,8 @@ impl Template {
         })
     }
 
-    /// Returns the first placeholder of a body that stands in quotes and is not escaped. A device could end those quotes.
+    /// Returns the first placeholder of a body that is inside quotes but is not escaped. A device could inject a closing
+    /// quote.
     pub fn unescaped_in_quotes(text: &str) -> Option<&str> {
         let template = Template::new(text, Escape::Body).ok()?;
         template.placeholders.first().filter(|it| it.encoding == Encoding::Plain)?;
@@ -125,7 +127,7 @@ impl Template {
                     _ if previous == '\\' => {}
                     (_, Some(quote)) if letter == quote && quoted.is_some() => return quoted,
                     (_, Some(quote)) if letter == quote => open = None,
-                    // An apostrophe within a word opens nothing.
+                    // An apostrophe inside a word does not start a quoted string.
                     ('\'', None) if previous.is_alphanumeric() => {}
                     ('"' | '\'', None) => open = Some(letter),
                     _ => {}
@@ -137,7 +139,7 @@ impl Template {
         None
     }
 
-    /// Appends the text for a result. After an error `out` is as it was.
+    /// Renders the template for the result of a rule, and appends the text to `out`. An error leaves `out` unchanged.
     pub fn render(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         if self.placeholders.is_empty() {
             match self.escape {
@@ -147,11 +149,11 @@ impl Template {
             return Ok(());
         }
         let start = out.len();
-        let filled = self.fill(result, out).map_err(|fault| fault.to_string());
-        filled.and_then(|()| Ok(self.check(&out[start..])?)).inspect_err(|_| out.truncate(start))
+        let filled = self.fill_placeholders(result, out).map_err(|fault| fault.to_string());
+        filled.and_then(|()| Ok(self.check_rendered(&out[start..])?)).inspect_err(|_| out.truncate(start))
     }
 
-    /// Returns the value of a template that is one placeholder, with its type. Any other template gives its text.
+    /// Returns the typed value if the template is a single placeholder, and otherwise the rendered text.
     pub fn value<'a>(&'a self, result: &Value<'a>) -> Result<Value<'a>, String> {
         match &self.placeholders[..] {
             [] => Ok(Value::Text(self.end.as_bytes().into())),
@@ -165,20 +167,20 @@ impl Template {
         }
     }
 
-    fn fill(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
+    fn fill_placeholders(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
         let (start, mut longest) = (out.len(), 0);
-        for (placeholder, value) in self.placeholders.iter().zip(self.values(result)) {
+        for (placeholder, value) in self.placeholders.iter().zip(self.placeholder_values(result)) {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
             placeholder.encoding.write(&*value?, out);
             if self.has_lines {
-                // Strings are escaped, so these line ends are white space of an embedded value.
+                // Line breaks in strings are already escaped, so any that remain are white space in a JSON value.
                 out[at..]
                     .iter_mut()
                     .filter(|byte| matches!(byte, b'\n' | b'\r'))
                     .for_each(|byte| *byte = b' ');
             }
-            // One value is exempt, so that a payload of any size can be forwarded.
+            // The longest value does not count for the size limit, so that a payload of any size can be forwarded.
             longest = longest.max(out.len() - at);
             if out.len() - start - longest > BYTES_MAX {
                 return Err(Fault::new(format!("the template gives more than {BYTES_MAX} bytes")));
@@ -189,17 +191,17 @@ impl Template {
     }
 
     /// Returns the value of each placeholder, with its type.
-    pub fn values<'v>(
+    pub fn placeholder_values<'v>(
         &'v self,
         result: &'v Value<'v>,
     ) -> impl Iterator<Item = Result<Cow<'v, Value<'v>>, Fault>> {
         let mut budget = Budget::new(0);
-        // Successive placeholders in the same text, usually the payload, share one scan.
+        // Consecutive placeholders that read the same JSON text, usually the payload, share one scan of it.
         let (mut tape, mut scanned, mut is_json) = (Tape::default(), &[][..], false);
         self.placeholders.iter().map(move |placeholder| match path::descend(result, &placeholder.path) {
             (Value::Text(text), rest @ [_, ..]) => {
                 if !std::ptr::eq(scanned, &**text) {
-                    (scanned, is_json) = (text, path::scan(&mut tape, text, &mut budget)?);
+                    (scanned, is_json) = (text, path::scan_json(&mut tape, text, &mut budget)?);
                 }
                 let value = is_json.then(|| path::get_in_json(Json::root(text, &tape), rest, &mut budget));
                 Ok(Cow::Owned(value.transpose()?.into()))
@@ -208,17 +210,19 @@ impl Template {
         })
     }
 
-    /// Checks a whole text, because harmless parts can combine to a harmful one.
-    fn check(&self, text: &[u8]) -> Result<(), &'static str> {
+    /// Checks the whole rendered text, because parts that are each harmless can be harmful in combination.
+    fn check_rendered(&self, text: &[u8]) -> Result<(), &'static str> {
         match self.escape {
-            Escape::Body if self.has_number_parts() && !json_values(text).all(json::is_valid) => {
+            Escape::Body if self.has_number_parts() && !split_json_values(text).all(json::is_valid) => {
                 Err("a value does not fit into a number of the JSON template")
             }
             Escape::UrlPath if has_dot_segment(text) => Err("the path has a segment \".\" or \"..\""),
-            Escape::HeaderName if text.is_empty() || !text.iter().all(is_token) => {
+            Escape::HeaderName if text.is_empty() || !text.iter().all(is_http_token_byte) => {
                 Err("a header name is not a token")
             }
-            Escape::HeaderName if is_framing(text) => Err("a header that frames the request cannot be set"),
+            Escape::HeaderName if is_framing_header(text) => {
+                Err("a header that frames the request cannot be set")
+            }
             Escape::HeaderValue if text.iter().any(|byte| byte.is_ascii_control() && *byte != b'\t') => {
                 Err("a header value has a control character")
             }
@@ -239,7 +243,8 @@ impl Template {
         self.placeholders.iter().any(|it| it.encoding == Encoding::InJsonNumber)
     }
 
-    /// Chooses the encodings for JSON if the template, filled with samples, is an object, array or string, or a series of values.
+    /// Switches to JSON encodings if the template, filled with sample values, is a JSON object, array, string or series of
+    /// values.
     fn detect_json(&mut self) {
         let (mut sample, mut encodings) = (String::new(), Vec::new());
         let (mut in_string, mut is_escaped) = (false, false);
@@ -266,8 +271,8 @@ impl Template {
             encodings.push(encoding);
         }
         sample += &self.end;
-        let values: Vec<_> = json_values(sample.as_bytes()).collect();
-        // A placeholder alone on its line is JSON only beside an object, as in the bulk API of Elasticsearch.
+        let values: Vec<_> = split_json_values(sample.as_bytes()).collect();
+        // A placeholder alone on a line counts as JSON only if another line is an object, as in the Elasticsearch bulk API.
         let looks_like_json = values.iter().any(|value| value.starts_with(b"{"))
             || values.iter().all(|value| matches!(value, [b'[' | b'"', ..]));
         if looks_like_json && values.iter().all(|value| json::is_valid(value)) {
@@ -289,14 +294,15 @@ impl Encoding {
             (Encoding::JsonKey, _) => write_quoted(&value.to_text(), out),
             (Encoding::JsonValue, Value::Text(text)) if json::is_valid(text) => out.extend_from_slice(text),
             (Encoding::JsonValue, _) => value.write_json(out),
-            // Punctuation becomes a percent sign, which the check of the whole text refuses.
+            // Other punctuation is percent-encoded. That makes the JSON invalid, so `check_rendered` refuses the text.
             (Encoding::InJsonNumber, _) => write_percent(&value.to_text(), b"+-.", out),
         }
     }
 }
 
-/// Splits a text at the line ends outside of brackets, and between two objects. The parts are not empty, and need not be valid.
-fn json_values(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// Splits a text into JSON values, at top-level line breaks and between adjacent objects. Parts may be invalid, but not
+/// empty.
+fn split_json_values(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
         let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
@@ -318,7 +324,7 @@ fn json_values(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the text before the first placeholder, its name, and the text behind it. A placeholder ends on its line.
+/// Splits a text into the part before the first placeholder, its name, and the rest. A placeholder cannot span lines.
 fn split_placeholder(text: &str) -> Option<(&str, &str, &str)> {
     let mut from = 0;
     loop {
@@ -335,19 +341,19 @@ fn write_percent(text: &[u8], kept: &[u8], out: &mut Vec<u8>) {
         if byte.is_ascii_alphanumeric() || kept.contains(byte) {
             out.push(*byte);
         } else {
-            append(out, format_args!("%{byte:02X}"));
+            append_formatted(out, format_args!("%{byte:02X}"));
         }
     }
 }
 
-/// Encodes only the characters that a request line cannot have.
+/// Percent-encodes only the characters that are not allowed in an HTTP request line.
 fn encode_url_constant(text: &str) -> String {
     let mut out = Vec::new();
     write_percent(text.as_bytes(), b"-._~:@/?!$&'()*+,;=%[]", &mut out);
     out.into_iter().map(char::from).collect()
 }
 
-/// Some servers decode a path before they resolve it, so encoded dots count too.
+/// Detects `.` and `..` segments in a URL path. Encoded dots count too, as some servers decode a path before resolving it.
 fn has_dot_segment(target: &[u8]) -> bool {
     let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
     let forms = [".", "..", "%2e", ".%2e", "%2e.", "%2e%2e"];
@@ -355,16 +361,16 @@ fn has_dot_segment(target: &[u8]) -> bool {
         .any(|segment| forms.iter().any(|form| segment.eq_ignore_ascii_case(form.as_bytes())))
 }
 
-fn is_token(byte: &u8) -> bool {
+fn is_http_token_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte)
 }
 
-fn is_framing(name: &[u8]) -> bool {
+fn is_framing_header(name: &[u8]) -> bool {
     let normal = name.iter().map(|byte| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() });
     FRAMING_HEADERS.iter().any(|header| normal.clone().eq(header.bytes()))
 }
 
-/// Receivers may close the connection because of a control character.
+/// Checks a topic name. Control characters are refused, as an MQTT receiver may close the connection because of them.
 fn is_topic(text: &[u8]) -> bool {
     str::from_utf8(text)
         .is_ok_and(|it| mqtt::topic::valid_name(it, None) && !mqtt::topic::has_discouraged_characters(it))

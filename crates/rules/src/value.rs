@@ -1,4 +1,4 @@
-//! The values of the language: those of JSON, with bytes as texts and with large integers.
+//! The values of the rule language. They are those of JSON, but texts may hold any bytes, and integers may exceed 64 bits.
 
 mod encoding;
 pub(crate) mod number;
@@ -14,10 +14,10 @@ use crate::fault::{Budget, DEPTH_MAX, Fault};
 /// The bytes of a text or key. They need not be UTF-8.
 pub type Text<'a> = Cow<'a, [u8]>;
 
-/// The memory of a value without its contents.
+/// The size of one `Value` in bytes, without its heap data.
 pub(crate) const VALUE_BYTES: usize = size_of::<Value>();
 
-/// A column, a result, or a part of one. `==` is strict: 1 differs from 1.0.
+/// A value of the rule language: a column, a result, or a part of either. `==` is strict: 1 differs from 1.0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value<'a> {
     /// The value of a column or key that does not exist. JSON shows it as the text `undefined`.
@@ -40,9 +40,9 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Makes an object. The last of several equal keys counts.
+    /// Creates an object. If a key occurs several times, the last value wins.
     pub fn object<K: Into<Cow<'a, str>>>(members: impl IntoIterator<Item = (K, Value<'a>)>) -> Value<'a> {
-        Value::Object(members.into_iter().map(|(key, value)| (bytes_of(key.into()), value)).collect())
+        Value::Object(members.into_iter().map(|(key, value)| (str_to_text(key.into()), value)).collect())
     }
 
     /// Makes an array.
@@ -60,12 +60,12 @@ impl<'a> Value<'a> {
         if let Value::Text(text) = self { Some(text) } else { None }
     }
 
-    /// Returns a text that is UTF-8.
+    /// Returns the string if the value is a text in valid UTF-8.
     pub fn as_str(&self) -> Option<&str> {
         str::from_utf8(self.as_bytes()?).ok()
     }
 
-    /// Copies all that the value borrows.
+    /// Copies all borrowed data, so that the value owns it.
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Value::Missing => Value::Missing,
@@ -89,7 +89,7 @@ impl<'a> Value<'a> {
 
     /// Returns an equal value. A text is borrowed instead of copied.
     #[inline]
-    pub(crate) fn view(&self) -> Value<'_> {
+    pub(crate) fn as_borrowed(&self) -> Value<'_> {
         match self {
             Value::Int(it) => Value::Int(*it),
             Value::Text(text) => Value::Text(Cow::Borrowed(text)),
@@ -97,8 +97,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Names the type for an error message, which never shows the data of a client.
-    pub(crate) fn kind(&self) -> &'static str {
+    /// Returns the name of the type for an error message. Error messages never show the data of a client.
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Value::Missing => "a missing value",
             Value::Null => "null",
@@ -116,40 +116,41 @@ impl<'a> Value<'a> {
 
     /// Returns the fault for a value of the wrong type.
     #[cold]
-    pub(crate) fn is_not(&self, expected: &str) -> Fault {
-        Fault::new(format!("expected {expected}, found {}", self.kind()))
+    pub(crate) fn type_error(&self, expected: &str) -> Fault {
+        Fault::new(format!("expected {expected}, found {}", self.type_name()))
     }
 
-    /// Pays for the contents of the value, and checks its depth. Borrowed bytes count too, because an action copies them.
+    /// Charges the contents of the value to the budget, and checks its depth. Borrowed bytes count, as an action copies
+    /// them.
     #[inline]
     pub(crate) fn charge(&self, budget: &mut Budget) -> Result<(), Fault> {
         match self {
             Value::Missing | Value::Bool(_) | Value::Int(_) | Value::Float(_) => Ok(()),
-            _ => self.charge_within(DEPTH_MAX, budget),
+            _ => self.charge_with_depth_limit(DEPTH_MAX, budget),
         }
     }
 
-    fn charge_within(&self, depth: usize, budget: &mut Budget) -> Result<(), Fault> {
+    fn charge_with_depth_limit(&self, depth: usize, budget: &mut Budget) -> Result<(), Fault> {
         match self {
             Value::Text(text) => budget.spend_bytes(text.len()),
             Value::Bits(bytes, _) => budget.spend_bytes(bytes.len()),
-            // Multiplying and printing cost more than the memory does.
+            // A large integer is charged in steps, because multiplying and printing it cost more than its memory.
             Value::BigInt(it) => budget.spend_steps(it.bits() as usize / 2),
             Value::Array(_) | Value::Object(_) if depth == 0 => Err(Fault::too_deep()),
             Value::Array(items) => {
                 budget.spend_bytes(items.len() * VALUE_BYTES)?;
-                items.iter().try_for_each(|item| item.charge_within(depth - 1, budget))
+                items.iter().try_for_each(|item| item.charge_with_depth_limit(depth - 1, budget))
             }
             Value::Object(object) => object.iter().try_for_each(|(key, value)| {
                 budget.spend_bytes(2 * VALUE_BYTES + key.len())?;
-                value.charge_within(depth - 1, budget)
+                value.charge_with_depth_limit(depth - 1, budget)
             }),
             _ => Ok(()),
         }
     }
 }
 
-fn bytes_of(text: Cow<'_, str>) -> Text<'_> {
+fn str_to_text(text: Cow<'_, str>) -> Text<'_> {
     match text {
         Cow::Borrowed(text) => text.as_bytes().into(),
         Cow::Owned(text) => text.into_bytes().into(),
@@ -172,7 +173,7 @@ conversions! {
     &'a [u8] => |it| Value::Text(it.into()),
     String => |it| Value::Text(it.into_bytes().into()),
     Vec<u8> => |it| Value::Text(it.into()),
-    Cow<'a, str> => |it| Value::Text(bytes_of(it)),
+    Cow<'a, str> => |it| Value::Text(str_to_text(it)),
     bool => |it| Value::Bool(it),
     i64 => |it| Value::Int(it),
     u64 => |it| i128::from(it).into(),
@@ -202,7 +203,7 @@ impl<'a> Object<'a> {
         self.0.iter().map(|(key, value)| (&**key, value))
     }
 
-    /// Returns the value of a key for changing it. A new key gets `Missing`.
+    /// Returns a mutable reference to the value of a key. A new key is inserted with the value `Missing`.
     pub fn entry(&mut self, key: Text<'a>) -> &mut Value<'a> {
         let at = self.position(&key).unwrap_or_else(|at| {
             self.0.insert(at, (key, Value::Missing));
@@ -219,7 +220,7 @@ impl<'a> Object<'a> {
 impl<'a> From<Vec<(Text<'a>, Value<'a>)>> for Object<'a> {
     fn from(mut members: Vec<(Text<'a>, Value<'a>)>) -> Self {
         if !members.is_sorted_by(|a, b| a.0 < b.0) {
-            // The sort is stable, so the last of equal keys comes first and stays.
+            // After the reversal and a stable sort, the last of several equal keys comes first, so `dedup_by` keeps it.
             members.reverse();
             members.sort_by(|a, b| a.0.cmp(&b.0));
             members.dedup_by(|a, b| a.0 == b.0);

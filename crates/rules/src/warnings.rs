@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 
 use crate::event::{Column, EventType};
 use crate::operator::Comparison;
-use crate::path::Step;
-use crate::syntax::{Field, Kind, Node, Path, Query, Segment, SyntaxError};
+use crate::path::PathSegment;
+use crate::syntax::{ExprKind, ExprNode, Field, Path, Query, Segment, SyntaxError};
 use crate::value::Value;
 
 const WARNINGS_MAX: usize = 20;
 
 pub(crate) struct Warnings<'s> {
     sql: &'s str,
-    /// Each text with its offset in the statement.
+    /// The warnings, each with its byte offset in the statement.
     found: Vec<(usize, String)>,
 }
 
 impl<'s> Warnings<'s> {
-    /// Looks for the traps that the syntax tree shows. `columns` are those of the events in `FROM`.
-    pub(crate) fn of(sql: &'s str, query: &Query<'s>, columns: &[Column]) -> Warnings<'s> {
+    /// Searches the syntax tree for likely mistakes. `columns` are the columns of the events in `FROM`.
+    pub(crate) fn from_query(sql: &'s str, query: &Query<'s>, columns: &[Column]) -> Warnings<'s> {
         let names =
             columns.iter().map(|column| column.name()).chain(["metadata"]).map(|name| (name, Origin::Other));
-        let mut lint = Lint {
+        let mut lint = Linter {
             warnings: Warnings { sql, found: Vec::new() },
             names: names.collect(),
             checks_numbers: false,
             null_traps: Vec::new(),
         };
-        lint.query(query);
+        lint.check_query(query);
         lint.warnings
     }
 
@@ -45,24 +45,24 @@ impl<'s> Warnings<'s> {
     }
 }
 
-/// Tells whether a value can be JSON's `null`.
+/// The origin of a value. Only a value that comes from JSON can be `null`.
 #[derive(Clone, Copy, PartialEq)]
 enum Origin {
     Json,
     Other,
 }
 
-struct Lint<'s> {
+struct Linter<'s> {
     warnings: Warnings<'s>,
-    /// The columns, and the aliases so far.
+    /// The names in scope: the columns of the event, and the aliases defined so far.
     names: BTreeMap<&'s str, Origin>,
-    /// Whether the statement tests for a number anywhere. Its author then knows the trap of `null`.
+    /// Whether the statement calls `is_num` or a similar test. If so, the warning about comparisons with `null` is omitted.
     checks_numbers: bool,
     null_traps: Vec<usize>,
 }
 
-impl<'s> Lint<'s> {
-    fn query(&mut self, query: &Query<'s>) {
+impl<'s> Linter<'s> {
+    fn check_query(&mut self, query: &Query<'s>) {
         for (at, topic) in &query.topics {
             if let Some(problem) = topic_problem(topic) {
                 self.warnings.add(*at, format!("\"{topic}\" {problem}"));
@@ -70,8 +70,8 @@ impl<'s> Lint<'s> {
         }
         match (&query.each, query.fields.split_last()) {
             (Some(each), Some((Field::Value { node, alias }, others))) => {
-                self.fields(others);
-                self.node(node);
+                self.check_fields(others);
+                self.check_node(node);
                 if others.is_empty()
                     && node.path().is_some_and(|it| it.name == "payload" && it.segments.is_empty())
                 {
@@ -81,12 +81,12 @@ impl<'s> Lint<'s> {
                     );
                 }
                 self.names.insert(alias.as_ref().map_or("item", |alias| alias.name), self.origin(node));
-                self.nodes(query.condition.iter().chain(&each.condition));
-                self.fields(&each.fields);
+                self.check_nodes(query.condition.iter().chain(&each.condition));
+                self.check_fields(&each.fields);
             }
             _ => {
-                self.fields(&query.fields);
-                self.nodes(&query.condition);
+                self.check_fields(&query.fields);
+                self.check_nodes(&query.condition);
             }
         }
         if let (Some(at), false) = (self.null_traps.first(), self.checks_numbers) {
@@ -97,10 +97,10 @@ impl<'s> Lint<'s> {
         }
     }
 
-    fn fields(&mut self, fields: &[Field<'s>]) {
+    fn check_fields(&mut self, fields: &[Field<'s>]) {
         for field in fields {
             let Field::Value { node, alias } = field else { continue };
-            self.node(node);
+            self.check_node(node);
             if let Some(alias) = alias {
                 self.names.insert(alias.name, self.origin(node));
             } else if node.path().is_none() && node.constant().and_then(Value::as_bytes).is_none() {
@@ -109,25 +109,25 @@ impl<'s> Lint<'s> {
         }
     }
 
-    fn nodes<'n>(&mut self, nodes: impl IntoIterator<Item = &'n Node<'n>>) {
-        nodes.into_iter().for_each(|node| self.node(node));
+    fn check_nodes<'n>(&mut self, nodes: impl IntoIterator<Item = &'n ExprNode<'n>>) {
+        nodes.into_iter().for_each(|node| self.check_node(node));
     }
 
-    fn node(&mut self, node: &Node) {
+    fn check_node(&mut self, node: &ExprNode) {
         match &node.kind {
-            Kind::Constant(value) if value.as_str().is_some_and(|text| text.contains("''")) => {
+            ExprKind::Constant(value) if value.as_str().is_some_and(|text| text.contains("''")) => {
                 self.warnings.add(node.at, "a doubled quote stays doubled in the text");
             }
-            Kind::Constant(_) | Kind::Range(..) => {}
-            Kind::Path(path) | Kind::Slice(path, ..) => self.path(node.at, path),
-            Kind::Array(nodes) | Kind::And(nodes) | Kind::Or(nodes) => self.nodes(nodes),
-            Kind::Negate(inner) | Kind::Not(inner) => self.node(inner),
-            Kind::Arithmetic(first, rest) => {
-                self.nodes([&**first].into_iter().chain(rest.iter().map(|(_, node)| node)))
+            ExprKind::Constant(_) | ExprKind::Range(..) => {}
+            ExprKind::Path(path) | ExprKind::Slice(path, ..) => self.check_path(node.at, path),
+            ExprKind::Array(nodes) | ExprKind::And(nodes) | ExprKind::Or(nodes) => self.check_nodes(nodes),
+            ExprKind::Negate(inner) | ExprKind::Not(inner) => self.check_node(inner),
+            ExprKind::Arithmetic(first, rest) => {
+                self.check_nodes([&**first].into_iter().chain(rest.iter().map(|(_, node)| node)))
             }
-            Kind::In(value, list) => self.nodes([&**value].into_iter().chain(list)),
-            Kind::Compare(operator, sides) => self.comparison(*operator, sides),
-            Kind::Call(name, arguments) => {
+            ExprKind::In(value, list) => self.check_nodes([&**value].into_iter().chain(list)),
+            ExprKind::Compare(operator, sides) => self.check_comparison(*operator, sides),
+            ExprKind::Call(name, arguments) => {
                 match (*name, arguments.len()) {
                     ("is_num" | "is_int" | "is_float", _) => self.checks_numbers = true,
                     ("clientid", 0) => {
@@ -138,24 +138,24 @@ impl<'s> Lint<'s> {
                     }
                     _ => {}
                 }
-                self.nodes(arguments);
+                self.check_nodes(arguments);
             }
-            Kind::Case(case) => {
+            ExprKind::Case(case) => {
                 let branches = case.branches.iter().flat_map(|(when, then)| [when, then]);
-                self.nodes(case.subject.iter().chain(branches).chain(&case.otherwise));
+                self.check_nodes(case.subject.iter().chain(branches).chain(&case.otherwise));
             }
         }
     }
 
-    fn comparison(&mut self, operator: Comparison, sides: &[Node; 2]) {
-        self.nodes(sides);
+    fn check_comparison(&mut self, operator: Comparison, sides: &[ExprNode; 2]) {
+        self.check_nodes(sides);
         let (greater, lesser) = match operator {
             Comparison::Greater | Comparison::GreaterOrEqual => (&sides[0], &sides[1]),
             Comparison::Less | Comparison::LessOrEqual => (&sides[1], &sides[0]),
             _ => return,
         };
         let is_number =
-            lesser.constant().is_some_and(Value::is_number) || matches!(lesser.kind, Kind::Negate(_));
+            lesser.constant().is_some_and(Value::is_number) || matches!(lesser.kind, ExprKind::Negate(_));
         if is_number && self.origin(greater) == Origin::Json {
             self.null_traps.push(sides[0].at);
         }
@@ -167,13 +167,13 @@ impl<'s> Lint<'s> {
         }
     }
 
-    fn path(&mut self, at: usize, path: &Path) {
+    fn check_path(&mut self, at: usize, path: &Path) {
         if !self.names.contains_key(path.name) {
-            self.warnings.add(at, unknown_name(path.name, self.warnings.sql.split_at(at)));
+            self.warnings.add(at, unknown_name_warning(path.name, self.warnings.sql.split_at(at)));
         }
         for segment in &path.segments {
             match segment {
-                Segment::Fixed(Step::Front | Step::Back) => {
+                Segment::Fixed(PathSegment::Front | PathSegment::Back) => {
                     self.warnings.add(at, "arrays count from 1, so [0] is always missing")
                 }
                 Segment::Variable(index) if path.name == "payload" && self.names.contains_key(index.name) => {
@@ -190,19 +190,21 @@ impl<'s> Lint<'s> {
         }
     }
 
-    fn origin(&self, node: &Node) -> Origin {
+    fn origin(&self, node: &ExprNode) -> Origin {
         match node.path() {
             Some(path) if path.segments.is_empty() => {
                 self.names.get(path.name).copied().unwrap_or(Origin::Other)
             }
-            Some(path) if matches!(Column::named(path.name), None | Some(Column::Payload)) => Origin::Json,
+            Some(path) if matches!(Column::from_name(path.name), None | Some(Column::Payload)) => {
+                Origin::Json
+            }
             _ => Origin::Other,
         }
     }
 }
 
-/// The second parameter is the statement, split at the name.
-fn unknown_name(name: &str, (before, rest): (&str, &str)) -> String {
+/// Returns the warning for an unknown name. `before` and `rest` are the statement, split where the name starts.
+fn unknown_name_warning(name: &str, (before, rest): (&str, &str)) -> String {
     if rest.starts_with('"') {
         format!("\"{name}\" is a column, and is always missing; a text has single quotes: '{name}'")
     } else if name.eq_ignore_ascii_case("null") {
@@ -221,7 +223,7 @@ fn topic_problem(topic: &str) -> Option<&'static str> {
         Some("is not a valid topic filter, so it matches nothing")
     } else if topic.starts_with("$share/") || topic.starts_with("$queue/") {
         Some("is a shared subscription; a rule takes the filter without the prefix")
-    } else if !topic.starts_with("$events/") || EventType::of_topic(topic) != EventType::MessagePublish {
+    } else if !topic.starts_with("$events/") || EventType::from_topic(topic) != EventType::MessagePublish {
         None
     } else if topic == EventType::MessagePublish.topic() {
         Some("never occurs; a topic filter such as \"#\" selects published messages")

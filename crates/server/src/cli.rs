@@ -17,34 +17,34 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-pub use texts::{ulimit_warning, without_effect};
+pub use texts::{settings_without_effect, ulimit_warning};
 
-use crate::run::Findings;
+use crate::run::StartCheckResults;
 use admin::ctl;
 use config::{Environment, Settings};
-use node::ready::{Ready, StartError};
+use node::ready::{StartError, StartupReporter};
 use platform::product::{PRODUCT, VERSION};
 
 /// The function that runs a node. It reports when the node is ready, and returns when the node has stopped.
-pub type Node = fn(Settings, Ready) -> Result<(), StartError>;
+pub type RunNodeFn = fn(Settings, StartupReporter) -> Result<(), StartError>;
 
 const NOT_RUNNING_YET: &str = "The node is just starting or ending; try again";
 
 /// The installation of this program, and its environment variables.
 #[derive(Debug, Clone)]
-struct Install {
+struct Installation {
     root: PathBuf,
     environment: Environment,
-    /// Known even if other settings are invalid; so is the data directory.
+    /// The node's name and its data directory are known even if other settings are invalid.
     node_name: String,
     data_dir: PathBuf,
 }
 
-impl Install {
-    fn of_process() -> io::Result<Self> {
+impl Installation {
+    fn from_current_process() -> io::Result<Self> {
         let program = std::env::current_exe()?;
-        let root = home::of(&program);
-        let environment = Environment::of_process();
+        let root = home::for_program(&program);
+        let environment = Environment::from_process();
         let (node_name, data_dir) = config::locate_node(&root, &environment);
         Ok(Self { root, environment, node_name, data_dir })
     }
@@ -53,23 +53,23 @@ impl Install {
         ctl::ControlledNode { data_dir: self.data_dir.clone(), name: self.node_name.clone() }
     }
 
-    fn not_responding(&self) -> String {
+    fn not_responding_message(&self) -> String {
         format!("Node {} not responding to pings.", config::erlang_term::quote_atom(&self.node_name))
     }
 }
 
-/// Executes the command of this process. `node` runs a node; `commit` says from which sources the program was built.
-pub fn main(node: Node, commit: &str) -> ExitCode {
+/// Executes the command of this process. `node` runs a node; `commit` is the Git commit from which the program was built.
+pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
     let mut arguments = std::env::args_os();
     let called = arguments.next().unwrap_or_default();
-    // No command contains anything but UTF-8. Invalid bytes are replaced for the error message.
+    // Valid commands are always UTF-8. Invalid bytes are replaced, so that the error message can show the argument.
     let words: Vec<String> = arguments.map(|word: OsString| word.to_string_lossy().into_owned()).collect();
-    let install = match Install::of_process() {
+    let install = match Installation::from_current_process() {
         Ok(install) => install,
         Err(error) => return fail(&format!("This program cannot be found: {error}")),
     };
     if Path::new(&called).file_name().is_some_and(|name| name == "emqx_ctl") {
-        return control(&install, &words);
+        return run_ctl(&install, &words);
     }
     let mut words = words.iter().map(String::as_str);
     let Some(command) = words.next() else {
@@ -77,7 +77,7 @@ pub fn main(node: Node, commit: &str) -> ExitCode {
         return ExitCode::FAILURE;
     };
     let rest: Vec<String> = words.map(str::to_owned).collect();
-    if let Some(status) = help(command, &rest) {
+    if let Some(status) = print_help_if_requested(command, &rest) {
         return status;
     }
     match arguments::check(command, &rest) {
@@ -87,11 +87,11 @@ pub fn main(node: Node, commit: &str) -> ExitCode {
     if command == "versions" {
         return succeed(&format!("{PRODUCT} {VERSION} ({commit})"));
     }
-    perform(&install, node, command, &rest)
+    run_command(&install, node, command, &rest)
 }
 
-/// Prints the help if the words ask for it.
-fn help(command: &str, rest: &[String]) -> Option<ExitCode> {
+/// Prints the help if the arguments ask for it.
+fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
     let subject = match rest {
         _ if is_help(command) => rest.first().map(String::as_str).filter(|word| !is_help(word)),
@@ -100,22 +100,22 @@ fn help(command: &str, rest: &[String]) -> Option<ExitCode> {
     };
     Some(match subject.map(|command| (command, texts::help(command))) {
         Some((_, Some(text))) => succeed(text.trim_end()),
-        Some((command, None)) if !texts::UNLISTED.contains(&command) => unknown(command),
+        Some((command, None)) if !texts::UNLISTED.contains(&command) => fail_unknown_command(command),
         _ => succeed(texts::usage().trim_end()),
     })
 }
 
-fn unknown(command: &str) -> ExitCode {
+fn fail_unknown_command(command: &str) -> ExitCode {
     print(texts::usage().trim_end());
-    fail(&texts::unknown(command))
+    fail(&texts::unknown_command(command))
 }
 
-fn perform(install: &Install, node: Node, command: &str, rest: &[String]) -> ExitCode {
+fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
     // These commands report all faults of the configuration. The others need only the name of the node.
     let reads_all =
         ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
     if !reads_all.contains(&command)
-        && let Err(why) = config::node_name(&install.node_name)
+        && let Err(why) = config::validate_node_name(&install.node_name)
     {
         return fail(&why);
     }
@@ -123,20 +123,23 @@ fn perform(install: &Install, node: Node, command: &str, rest: &[String]) -> Exi
         "start" => start(install),
         "console" => {
             user::become_previous_user(&install.data_dir);
-            serve::foreground(install, node)
+            serve::run_in_foreground(install, node)
         }
-        // The container or the service manager has chosen the user.
-        "foreground" => serve::foreground(install, node),
-        serve::SERVE => serve::background(install, node),
+        // The user is not changed here, because the container or the service manager has chosen it.
+        "foreground" => serve::run_in_foreground(install, node),
+        serve::SERVE => serve::run_in_background(install, node),
         "stop" => stop(install),
         "restart" | "reboot" => restart(install),
         "ping" if ctl::ping(&install.controlled_node()) => succeed("pong"),
-        "pid" => match lock::holder(&install.data_dir).flatten() {
+        "pid" => match lock::holder_pid(&install.data_dir).flatten() {
             Some(pid) => succeed(&pid.to_string()),
-            None => fail(&install.not_responding()),
+            None => fail(&install.not_responding_message()),
         },
-        "ping" => fail(&ctl::denied(&install.controlled_node()).unwrap_or_else(|| install.not_responding())),
-        "ctl" => control(install, rest),
+        "ping" => fail(
+            &ctl::permission_error(&install.controlled_node())
+                .unwrap_or_else(|| install.not_responding_message()),
+        ),
+        "ctl" => run_ctl(install, rest),
         "check_conf" => check_conf(install),
         "import-4.4" => import::import(install, rest),
         "root_dir" => succeed(&install.root.display().to_string()),
@@ -159,40 +162,40 @@ fn perform(install: &Install, node: Node, command: &str, rest: &[String]) -> Exi
         "attach" | "remote_console" | "eval" | "rpc" | "rpcterms" | "escript" | "ertspath" => {
             fail(&format!("{command}: there is no Erlang virtual machine here; use emqx ctl"))
         }
-        _ => unknown(command),
+        _ => fail_unknown_command(command),
     }
 }
 
-fn start(install: &Install) -> ExitCode {
+fn start(install: &Installation) -> ExitCode {
     user::become_previous_user(&install.data_dir);
     serve::start(install)
 }
 
-fn stop(install: &Install) -> ExitCode {
+fn stop(install: &Installation) -> ExitCode {
     match serve::stop(install) {
         Ok(()) => succeed("ok"),
         Err(why) => fail(&why),
     }
 }
 
-fn restart(install: &Install) -> ExitCode {
+fn restart(install: &Installation) -> ExitCode {
     user::become_previous_user(&install.data_dir);
-    // The running node is stopped only if the new one would accept the configuration.
-    if let Err(problems) = examine(install) {
+    // The running node is stopped only if a new start would accept the configuration.
+    if let Err(problems) = load_and_check_settings(install) {
         return fail(&problems);
     }
     match serve::stop(install) {
         Ok(()) => print(&format!("{PRODUCT} {VERSION} is stopped: ok")),
-        Err(why) if lock::holder(&install.data_dir).is_some() => return fail(&why),
+        Err(why) if lock::holder_pid(&install.data_dir).is_some() => return fail(&why),
         Err(why) => warn(&why),
     }
     serve::start(install)
 }
 
-fn check_conf(install: &Install) -> ExitCode {
-    // The node may not be able to read every file that root can read.
+fn check_conf(install: &Installation) -> ExitCode {
+    // Check as the node's user, who may not be able to read every file that root can read.
     user::become_previous_user(&install.data_dir);
-    match examine(install) {
+    match load_and_check_settings(install) {
         Ok((settings, found)) => {
             let mut lines = vec![texts::conf_is_ok(&settings)];
             if let count @ 1.. = settings.layers.cluster.len() {
@@ -204,36 +207,41 @@ fn check_conf(install: &Install) -> ExitCode {
             let exposures = settings.exposures().into_iter().map(|exposure| exposure.text).collect();
             let warnings = [exposures, found.warnings, settings.session_risks()].concat();
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
-            lines.extend(texts::without_effect(&settings, |key| settings.matters(key)));
+            lines.extend(texts::settings_without_effect(&settings, |key| settings.is_relevant(key)));
             print(&lines.join("\n"));
             // The node would start, but without some of the listeners or keys.
-            let missing = [texts::closed(&found.closed), found.skipped_keys.join("\n")].join("\n");
+            let missing =
+                [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
             if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
         }
         Err(problems) => fail(&problems),
     }
 }
 
-/// Loads the settings and examines the files that they name.
+/// Loads the settings and checks the files that they name.
 ///
 /// # Errors
 /// All faults that would keep the node from starting.
-fn examine(install: &Install) -> Result<(Settings, Findings), String> {
+fn load_and_check_settings(install: &Installation) -> Result<(Settings, StartCheckResults), String> {
     let settings =
         config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
     let warnings = settings.warnings.clone();
-    match crate::run::emqx5::check(&settings).and_then(|of_5| Ok((of_5, crate::run::examine(&settings)?))) {
+    match crate::run::emqx5::check(&settings)
+        .and_then(|of_5| Ok((of_5, crate::run::check_start_files(&settings)?)))
+    {
         Ok((of_5, found)) => {
             let of_5 = of_5.iter().map(|line| format!("{line} for EMQX 5, and the node does not apply that"));
             let warnings = [warnings, of_5.collect(), found.warnings].concat();
-            Ok((settings, Findings { warnings, ..found }))
+            Ok((settings, StartCheckResults { warnings, ..found }))
         }
-        // The cause may be a setting that has a warning, such as a value in quotes.
-        Err(why) => Err([warnings, vec![why], Vec::from_iter(settings.way_out())].concat().join("\n")),
+        // Show the warnings too, because the cause may be a setting with a warning, such as a value in quotes.
+        Err(why) => {
+            Err([warnings, vec![why], Vec::from_iter(settings.recovery_advice())].concat().join("\n"))
+        }
     }
 }
 
-fn control(install: &Install, words: &[String]) -> ExitCode {
+fn run_ctl(install: &Installation, words: &[String]) -> ExitCode {
     let (mut out, mut err) = (io::stdout().lock(), io::stderr().lock());
     ExitCode::from(ctl::run(words, &install.controlled_node(), &mut out, &mut err))
 }
@@ -243,7 +251,7 @@ fn print(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-/// Prints a line on standard error. Errors are ignored: a node has to start even if a full disk is behind standard error.
+/// Prints a line on standard error. Errors are ignored: a node has to start even if standard error goes to a full disk.
 fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }

@@ -31,55 +31,57 @@ use gateways::Gateways;
 use integration::Integration;
 use net::tls;
 use node::control;
-use node::control::message::{CatchUp, ControlCommand};
+use node::control::message::{CatchUpProgress, ControlCommand};
 use node::delayed;
 use node::listeners::crl;
-use node::ready::{Ready, StartError};
-use node::replica::{self, Host, ReplicaMessage};
-use node::shard::message::{ShardCommand, ShardHandle, home};
-use node::shard::{Shared, Unstarted};
-use node::{Node, Phase};
+use node::ready::{StartError, StartupReporter};
+use node::replica::{self, ReplicaHost, ReplicaMessage};
+use node::shard::message::{ShardCommand, ShardHandle, home_shard_index};
+use node::shard::{SharedNodeState, UnstartedShard};
+use node::{LifecyclePhase, Node};
 use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
 use prepare::PreparedNode;
 
-pub use examine::{Findings, examine};
-pub use import::{Stored, import};
+pub use examine::{StartCheckResults, check_start_files};
+pub use import::{RecordCounts, import};
 use node::settings::broker_settings;
 
-/// Longest times that clients wait at a start: for members that do not answer, and for the tables of those that do.
+/// Maximum times that clients wait at a start: for members that do not answer, and for the tables of members that do.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const COPY_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a node until it is told to stop.
-pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
+pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
     tls::install_provider();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|e| StartError(format!("The control thread cannot start: {e}")))?;
-    stop::limit().map_err(|e| StartError(format!("The thread that limits a stop cannot start: {e}")))?;
+    stop::spawn_watchdog()
+        .map_err(|e| StartError(format!("The thread that limits a stop cannot start: {e}")))?;
     let local = task::LocalSet::new();
     let ended = local.block_on(&runtime, serve(settings, ready));
     drop(local);
-    // Name lookups without an answer take many seconds, in threads of the runtime. The process does not wait for them.
+    // A DNS lookup without an answer blocks a thread of the runtime for many seconds. The process does not wait for such
+    // threads.
     runtime.shutdown_background();
     ended
 }
 
-async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
-    let mut stop_signal = std::pin::pin!(stop::wanted());
+async fn serve(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
+    let mut stop_signal = std::pin::pin!(stop::wait_for_signal());
     let hangup = stop::reload_signal();
     let mut prepared = PreparedNode::new(&settings).await?;
     let stored_sessions = std::mem::take(&mut prepared.stored_sessions);
     let first_wait = prepared.first_wait;
     let (mut node, first_round) = RunningNode::start(prepared, &settings)?;
-    own_data::confirm(&settings.node.data_dir).map_err(StartError)?;
+    own_data::mark_as_used(&settings.node.data_dir).map_err(StartError)?;
     tokio::select! {
         () = &mut stop_signal => {}
         has_all_crls = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => {
             node.admit_clients(&settings, &ready, has_all_crls).await;
-            hangup.into_iter().for_each(|signal| node.admin.reload_on(signal));
+            hangup.into_iter().for_each(|signal| node.admin.reload_on_sighup(signal));
             stop_signal.await;
         }
     }
@@ -98,7 +100,7 @@ struct RunningNode {
     gateways: Arc<Gateways>,
     accepting_peers: task::JoinHandle<()>,
     discovering: Option<DiscoveryTask>,
-    /// Tasks that may be cut off at any point.
+    /// Background tasks that may be aborted at any point.
     background: Vec<task::JoinHandle<()>>,
 }
 
@@ -118,12 +120,15 @@ impl StoppableTask {
     }
 }
 
-/// Receives the end of the first round of discovery; `None` without automatic discovery.
-type FirstRound = Option<oneshot::Receiver<()>>;
+/// Signals the end of the first round of discovery; `None` without automatic discovery.
+type FirstDiscoveryRound = Option<oneshot::Receiver<()>>;
 
 impl RunningNode {
     /// Starts all threads and tasks. Clients cannot connect yet.
-    fn start(prepared: PreparedNode, settings: &Settings) -> Result<(RunningNode, FirstRound), StartError> {
+    fn start(
+        prepared: PreparedNode,
+        settings: &Settings,
+    ) -> Result<(RunningNode, FirstDiscoveryRound), StartError> {
         let PreparedNode { name, peers, registration, listeners, store, disk, .. } = prepared;
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
@@ -143,16 +148,20 @@ impl RunningNode {
         )?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
-            // epmd frees the name when this connection ends: so it stays open until the process ends.
-            spawn_local(registration.keep());
+            // epmd frees the node's name when this connection ends, so the connection stays open until the process ends.
+            spawn_local(registration.keep_registered());
         }
         let control = StoppableTask::start(|stopped| control.run(inbox, bell, stopped));
 
         let (memory, handle) = (&shared.memory, &shared.control);
         let mut background = vec![
-            spawn_local(node::expiry::sweep(handle.clone())),
-            spawn_local(node::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(node::drop_alarms::watch(node.drops.clone(), shards.clone(), handle.clone())),
+            spawn_local(node::expiry::sweep_expired_records(handle.clone())),
+            spawn_local(node::pressure::monitor_memory(memory.clone(), shards.clone(), handle.clone())),
+            spawn_local(node::drop_alarms::run_drop_alarms(
+                node.drops.clone(),
+                shards.clone(),
+                handle.clone(),
+            )),
             spawn_local(observe::alarms::watch(node.clone(), store)),
             spawn_local(observe::sys::start(&node, metrics.clone())),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
@@ -163,7 +172,7 @@ impl RunningNode {
         }
 
         let cookies = dialer.bus.cookies.clone();
-        let this_node = control::Discoverable { control: handle.clone(), dialer };
+        let this_node = control::DiscoveryAdapter { control: handle.clone(), dialer };
         let discovering = discovery::start(&settings.cluster, &name, &cookies, this_node, discovery);
         let (discovering, first_round) = discovering.unzip();
         let node = RunningNode {
@@ -186,7 +195,7 @@ impl RunningNode {
         &self,
         settings: &Settings,
         first_wait: Duration,
-        first_round: FirstRound,
+        first_round: FirstDiscoveryRound,
         stored_sessions: Vec<StoredSession>,
     ) -> bool {
         let began = Instant::now();
@@ -209,13 +218,13 @@ impl RunningNode {
         self.integration.bridges.start().await;
         self.restore_sessions(&self.node.settings(), stored_sessions).await;
         self.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
-        replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
+        replica::poll_replica_until_true(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
         self.integration.delivery.resume();
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
-        crl::fetch(&self.node.listeners, settings.revocation).await
+        crl::fetch_all_crls(&self.node.listeners, settings.revocation).await
     }
 
     /// Waits for the routes and the client ids of the other nodes. Without them a client would not find its session, and an acknowledged
@@ -224,9 +233,9 @@ impl RunningNode {
         let began = Instant::now();
         loop {
             match self.node.control.ask(ControlCommand::CatchUp).await {
-                Ok(CatchUp::Connecting) if Instant::now() < connect_until => {}
-                Ok(CatchUp::Copying) if began.elapsed() < COPY_LIMIT => {}
-                Ok(CatchUp::Copying) => {
+                Ok(CatchUpProgress::Connecting) if Instant::now() < connect_until => {}
+                Ok(CatchUpProgress::Copying) if began.elapsed() < COPY_LIMIT => {}
+                Ok(CatchUpProgress::Copying) => {
                     return tracing::warn!(
                         "the routes of a member are still missing: clients are let in without them"
                     );
@@ -237,49 +246,52 @@ impl RunningNode {
         }
     }
 
-    /// Gives the sessions of the last run to their shards, and waits until they are in the new logs.
+    /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
     async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.node.shards.iter().map(|_| Vec::new()).collect();
-        let unconfirmed = node::downtime::unconfirmed(&settings.node.data_dir);
+        let unconfirmed = node::downtime::unconfirmed_downtime_ms(&settings.node.data_dir);
         let of_broker = broker_settings(settings);
         for mut session in sessions {
-            session.discount(unconfirmed);
+            session.discount_offline_time(unconfirmed);
             let zone = of_broker.zone(session.zone());
-            by_shard[home(session.client_id(), self.node.shards.len())].push((session, zone));
+            by_shard[home_shard_index(session.client_id(), self.node.shards.len())].push((session, zone));
         }
         for (shard, sessions) in self.node.shards.iter().zip(by_shard) {
             let _ = shard.ask(|reply| ShardCommand::Restore { sessions, reply }).await;
-            // Its turn has ended, and so it has written them.
+            // When the barrier is answered, the shard has ended its turn, and so has written the restored sessions.
             let _ = shard.ask(ShardCommand::Barrier).await;
         }
-        if self.node.shared.stores_sessions || self.node.shared.session_logs.has_old() {
-            self.node.shared.session_logs.complete().await;
+        if self.node.shared.stores_sessions || self.node.shared.session_logs.has_logs_of_earlier_runs() {
+            self.node.shared.session_logs.mark_restore_complete().await;
         }
         if count > 0 {
             tracing::info!(count, time = ?began.elapsed(), "the sessions of the last run are back");
         }
     }
 
-    /// Opens the listeners.
-    async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
+    /// Opens the listeners, starts the remaining tasks and the gateways, and reports that the node is ready.
+    async fn admit_clients(&mut self, settings: &Settings, ready: &StartupReporter, has_all_crls: bool) {
         if self.admin.resume_evacuation().await {
             ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
         }
-        let status = self.node.status().await;
+        let status = self.node.cluster_status().await;
         let listeners = &self.node.listeners;
         let all = listeners.clone();
-        let refresh = move |pace| crl::refresh(all.clone(), pace, has_all_crls);
-        self.background.push(spawn_local(self.node.clone().follow(|settings| settings.revocation, refresh)));
+        let refresh = move |pace| crl::refresh_crls_periodically(all.clone(), pace, has_all_crls);
+        self.background
+            .push(spawn_local(self.node.clone().run_with_settings(|settings| settings.revocation, refresh)));
         if self.node.shared.stores_sessions {
-            self.background.push(spawn_local(node::downtime::note(settings.node.data_dir.clone())));
+            self.background
+                .push(spawn_local(node::downtime::record_last_run(settings.node.data_dir.clone())));
         }
         listeners.open(&self.node.shards, ready).await;
-        let upkeep = listeners.clone().keep_up(self.node.shards.clone(), self.node.control.clone());
+        let upkeep =
+            listeners.clone().run_background_tasks(self.node.shards.clone(), self.node.control.clone());
         self.background.push(spawn_local(upkeep));
-        let Shared { delayed, clock, .. } = &*self.node.shared;
+        let SharedNodeState { delayed, clock, .. } = &*self.node.shared;
         self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
-        let keeper = delayed::copies::Keeper {
+        let keeper = delayed::copies::CopySynchronizer {
             delayed: delayed.clone(),
             shard: self.node.shards[0].clone(),
             clock: clock.clone(),
@@ -290,22 +302,22 @@ impl RunningNode {
             self.node.control.clone(),
         )));
         self.admin.create_configured_applications();
-        self.node.set_phase(Phase::Running);
+        self.node.set_phase(LifecyclePhase::Running);
         self.gateways.apply().await;
-        self.background.push(spawn_local(self.gateways.clone().keep_up()));
-        announce::announce(settings, listeners, &status);
-        ready.ready();
+        self.background.push(spawn_local(self.gateways.clone().follow_listener_changes()));
+        announce::log_started(settings, listeners, &status);
+        ready.report_ready();
         tracing::info!(shards = self.node.shards.len(), "the node serves");
-        // Most of it has only run for the start.
-        platform::host::release_code();
+        // Release the program's code pages from memory: most of the code has run only for the start.
+        platform::host::release_code_pages();
     }
 }
 
 fn start_shards(
-    unstarted: Vec<Unstarted>,
-    replica: Box<Host>,
+    unstarted: Vec<UnstartedShard>,
+    replica: Box<ReplicaHost>,
     settings: &Settings,
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedNodeState>,
     handles: &[ShardHandle],
 ) -> Result<Vec<thread::JoinHandle<()>>, StartError> {
     let node_key = control::node_key(&settings.node.name);
@@ -330,7 +342,7 @@ fn start_shards(
 fn accept_peers(
     socket: std::net::TcpListener,
     dialer: &control::Dialer,
-    shared: &Shared,
+    shared: &SharedNodeState,
     discovery: &Arc<DiscoveryHandle>,
 ) -> Result<task::JoinHandle<()>, StartError> {
     let socket = tokio::net::TcpListener::from_std(socket)
@@ -338,7 +350,7 @@ fn accept_peers(
     let local = dialer.local.clone();
     let local = move || local.read().clone().expect("the control thread has set the identity");
     let (bus, clock, control) = (dialer.bus.clone(), shared.clock.clone(), shared.control.sender.clone());
-    Ok(spawn_local(control::accept(socket, bus, local, clock, control, discovery.clone())))
+    Ok(spawn_local(control::accept_peers(socket, bus, local, clock, control, discovery.clone())))
 }
 
 #[cfg(test)]

@@ -6,31 +6,31 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Time limit of the steps after the hand-over, and of a stop that cannot even begin.
+/// Time limit for the steps after clients and sessions are handed over, and for a stop that cannot even begin.
 pub const LAST_STEPS: Duration = Duration::from_secs(9);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// The present step of the start or the stop.
+/// The current step of the start or the stop.
 static WAITS_FOR: Mutex<&str> = Mutex::new("the start to end");
 static DEADLINE: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Sets the present step of the stop, for the message if it hangs.
-pub fn waits_for(what: &'static str) {
+/// Sets the current step of the stop, which the error message names if the stop hangs.
+pub fn set_current_step(what: &'static str) {
     *WAITS_FOR.lock() = what;
 }
 
 /// Sets the time that the stop may still take.
-pub fn ends_within(limit: Duration) {
+pub fn set_time_limit(limit: Duration) {
     *DEADLINE.lock() = Some(Instant::now() + limit);
 }
 
-/// Starts a thread that ends the process if it still runs at the deadline of its stop. The thread has its own runtime, because
-/// the control thread may be the one that hangs.
-pub fn limit() -> io::Result<()> {
+/// Starts a thread that ends the process if it still runs at the deadline of its stop. The thread has its own runtime,
+/// because the control thread itself may hang.
+pub fn spawn_watchdog() -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let limiting = move || {
         runtime.block_on(async {
-            wanted().await;
+            wait_for_signal().await;
             let unless_begun = Instant::now() + LAST_STEPS;
             while Instant::now() < DEADLINE.lock().unwrap_or(unless_begun) {
                 tokio::time::sleep(CHECK_EVERY).await;
@@ -42,15 +42,15 @@ pub fn limit() -> io::Result<()> {
             "the node did not stop in time and is ended. Retained messages that were acknowledged, users and bans are on disk; \
              everything else that waited for the disk is lost"
         );
-        platform::log::end();
+        platform::log::flush_and_stop();
         std::process::exit(1);
     };
     std::thread::Builder::new().name("stop-limit".into()).spawn(limiting).map(drop)
 }
 
-/// Waits for a signal that stops this process. It is registered by this call, not by the first poll: the kernel drops earlier
-/// signals to the first process of a container.
-pub fn wanted() -> impl Future<Output = ()> {
+/// Waits for a signal that stops this process. The handlers are registered by this call, not by the first poll: the kernel
+/// drops unhandled signals to the first process of a container.
+pub fn wait_for_signal() -> impl Future<Output = ()> {
     let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()].map(signal);
     let hangup_counts = ends_with_terminal();
     async move {
@@ -68,12 +68,13 @@ pub fn wanted() -> impl Future<Output = ()> {
     }
 }
 
-/// Returns SIGHUP if it means that the node reads its files again.
+/// Returns the stream of SIGHUP signals, if SIGHUP means a reload of the files and not a stop.
 pub fn reload_signal() -> Option<Signal> {
     signal(SignalKind::hangup()).ok().filter(|_| !ends_with_terminal())
 }
 
-/// A node in a terminal ends with it, by SIGHUP. The terminal of a container lasts as long as its first process.
+/// Returns whether SIGHUP stops the node, as it does in a terminal. A container's terminal lasts as long as its first
+/// process.
 fn ends_with_terminal() -> bool {
     io::stdin().is_terminal() && std::process::id() != 1
 }

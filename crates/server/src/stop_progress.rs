@@ -1,5 +1,6 @@
-//! The progress of a stop, which the node tells `emqx stop` through a file in the data directory. The API cannot do that, as it closes
-//! before the last steps. The first line has the time limit in seconds, and the second one a text for the operator.
+//! The progress of a stop, which the node tells `emqx stop` through a file in the data directory. The API cannot do that, as
+//! it closes before the last steps. The file has the time limit in seconds on its first line, and a text for the operator on
+//! its second.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,10 +12,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 const NAME: &str = "stopping";
-/// A stop that is quicker than this shows no progress.
+/// The interval between writes of the progress file. A stop that is quicker than this shows no progress.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
-/// Writes the file on a thread of its own, as the disk may hang. The stop goes on if that fails.
+/// Writes the progress file of a stop on its own thread, as the disk may hang. The stop continues if a write fails.
 pub struct ProgressWriter {
     unwritten: Arc<Mutex<Option<String>>>,
     end: mpsc::Sender<Option<String>>,
@@ -48,31 +49,31 @@ impl ProgressWriter {
         *self.unwritten.lock() = Some(text);
     }
 
-    /// Removes the file, or leaves a warning in it.
+    /// Removes the progress file, or leaves a warning in it.
     pub fn end(self, warning: Option<String>) {
         let _ = self.end.send(warning);
         let _ = self.thread.map(thread::JoinHandle::join);
     }
 }
 
-/// Reads the file, and removes it at the end.
+/// Reads the progress file of a stop, and removes the file when dropped.
 pub struct ProgressReader {
     path: PathBuf,
     last_text: String,
-    /// `node.stop_timeout` of the node; 0 until it has told.
+    /// The node's `node.stop_timeout` in seconds; 0 until the node has written the file.
     pub limit_secs: u64,
 }
 
 impl ProgressReader {
-    /// Removes the file of an earlier stop.
+    /// Creates a reader, and removes the progress file of an earlier stop.
     pub fn new(data_dir: &Path) -> ProgressReader {
         let path = data_dir.join(NAME);
         let _ = fs::remove_file(&path);
         ProgressReader { path, last_text: String::new(), limit_secs: 0 }
     }
 
-    /// Returns the text if it is complete and has changed.
-    pub fn news(&mut self) -> Option<&str> {
+    /// Returns the progress text if it is completely written and has changed since the last call.
+    pub fn read_changed_text(&mut self) -> Option<&str> {
         let content = fs::read_to_string(&self.path).ok()?;
         let (limit, text) = content.strip_suffix('\n')?.split_once('\n')?;
         self.limit_secs = limit.parse().ok()?;

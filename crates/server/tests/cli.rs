@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Output};
 use std::time::{Duration, Instant};
 
 use config::Settings;
-use node::ready::{Ready, StartError};
+use node::ready::{StartError, StartupReporter};
 
 fn main() -> ExitCode {
     let program = std::env::current_exe().expect("a process knows its program");
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
 }
 
 /// A node for the command line. The name decides: `fail@…` does not start, `fault@…` panics, others serve until SIGTERM.
-fn node(settings: Settings, ready: Ready) -> Result<(), StartError> {
+fn node(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
     if settings.node.short_name() == "fail" {
         return Err(StartError("port 4370 is in use".to_owned()));
     }
@@ -82,7 +82,7 @@ fn node(settings: Settings, ready: Ready) -> Result<(), StartError> {
         let listener = bind(&socket);
         let path = axum::Router::new().merge(router);
         ready.print("Start mqtt:tcp:external listener on 0.0.0.0:1883 successfully.");
-        ready.ready();
+        ready.report_ready();
         tokio::select! {
             _ = axum::serve(listener, path) => {}
             _ = ended.recv() => {}

@@ -12,7 +12,7 @@ mod ports;
 
 use std::path::Path;
 
-use cluster::bus::handshake::{Handshake, Local, Progress, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, Progress};
 use cluster::{ClusterId, NodeId, NodeName, Now};
 use config::{Environment, load};
 use harness::{Random, fuzz};
@@ -46,7 +46,7 @@ fn configurations() {
     let text = std::fs::read_to_string(shipped).unwrap();
     let lines: Vec<&str> = text.lines().filter(|l| l.contains('=')).collect();
     let none: [(String, String); 0] = [];
-    let environment = Environment::of(none);
+    let environment = Environment::from_pairs(none);
     fuzz("configurations", 200, |random| {
         let conf = random.rest().unwrap_or_else(|| random.list(20, |random| line(random, &lines)).concat());
         std::fs::write(etc.join("emqx.conf"), &conf).unwrap();
@@ -66,7 +66,7 @@ fn terms() {
 /// Any bytes on the cluster port are refused without a panic, and with a short answer.
 #[test]
 fn handshakes() {
-    let local = |byte: u8| Local {
+    let local = |byte: u8| HandshakeIdentity {
         id: NodeId([byte; 16]),
         name: NodeName::parse(&format!("n{byte}@127.0.0.1")).unwrap(),
         incarnation: 1,
@@ -79,7 +79,8 @@ fn handshakes() {
     // All bytes that a valid peer sends, with its proof.
     let (mut sent, mut back, mut out) = (Vec::new(), Vec::new(), Vec::new());
     let seeks = NodeName::parse("n2@127.0.0.1").unwrap();
-    let mut peer = Handshake::dial(local(1), seeks, Purpose::Probe, [1; 32], Now::new(0, 0), &mut sent);
+    let mut peer =
+        Handshake::dial(local(1), seeks, ConnectionPurpose::Probe, [1; 32], Now::new(0, 0), &mut sent);
     let mut side = accept();
     side.receive(&sent, &mut back);
     peer.receive(&back, &mut out);

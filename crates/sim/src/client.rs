@@ -203,7 +203,7 @@ impl Client {
             })
             .collect();
         let mut out = Vec::new();
-        Subscribe::encode_for(self.version, id, Properties::NONE, &list, &mut out);
+        Subscribe::encode_with_filters(self.version, id, Properties::NONE, &list, &mut out);
         self.requests.insert(id, Request::Subscribe(filters));
         out
     }
@@ -213,7 +213,7 @@ impl Client {
         let id = self.new_packet_id();
         let list = [SubscribeFilter { filter: &filter, options: SubscriptionOptions::default() }];
         let mut out = Vec::new();
-        Subscribe::encode_for(self.version, id, Properties::NONE, &list, &mut out);
+        Subscribe::encode_with_filters(self.version, id, Properties::NONE, &list, &mut out);
         self.requests.insert(id, Request::SubscribeExclusive(filter));
         out
     }
@@ -221,7 +221,7 @@ impl Client {
     pub fn unsubscribe(&mut self, filter: String) -> Vec<u8> {
         let id = self.new_packet_id();
         let mut out = Vec::new();
-        Unsubscribe::encode_for(self.version, id, &[&filter], &mut out);
+        Unsubscribe::encode_with_filters(self.version, id, &[&filter], &mut out);
         self.requests.insert(id, Request::Unsubscribe(filter));
         out
     }

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Ticket;
-use broker::exclusive::{Effect, Exclusive, RoundId};
+use broker::exclusive::{Effect, ExclusiveClaims, RoundId};
 use broker::holders::Holders;
-use broker::registry::Absence;
+use broker::registry::AbsenceReason;
 use broker::replicated::Notices;
 use broker::retained::Retained;
 use broker::routes::{Change, Destination, GroupCount, Interest};
-use cluster::replica::{Buckets, Clock, Origin};
+use cluster::replica::{BucketDigests, HybridClock, Origin};
 use cluster::{
     Cause, CommandId, DialId, DownReason, Effects, Event, Incarnation, LinkId, MapId, NodeId, NodeName,
-    Outcome, Records, RequestId, Stamp, TableId, VisitEntries, VisitRecords, Wipe,
+    Outcome, Records, RequestId, Stamp, TableId, VisitEntries, VisitRecords, WipeReason,
 };
 
 use crate::shard_io::TracedBytes;
@@ -68,7 +68,7 @@ pub enum ShardMessage {
     Handoff { from: Destination, bytes: TracedBytes },
     PeerClaim { peer: Destination, client: String, stamp: Stamp },
     PeerRelease { peer: Destination, client: String },
-    PeerMasked(Destination, Absence),
+    PeerMasked(Destination, AbsenceReason),
     PeerInterrupted(Destination),
     PeerUnmasked(Destination, Incarnation),
     PeerForgotten(Destination),
@@ -79,7 +79,7 @@ pub enum NodeEffect {
     Dial(DialId, NodeName),
     Send(LinkId, Vec<u8>),
     Close(LinkId),
-    Wipe(Wipe),
+    Wipe(WipeReason),
     ToShard(usize, ShardMessage),
     Respond(cluster::IncomingRequest),
     /// The answer to a sync request: the sequence number of the peer's tables, or `None` if the request failed.
@@ -136,7 +136,7 @@ impl Records for RetainedStore {
         self.retained.purge(key);
     }
 
-    fn buckets(&self) -> &Buckets {
+    fn buckets(&self) -> &BucketDigests {
         self.retained.buckets()
     }
 }
@@ -157,7 +157,7 @@ pub struct Control {
     pub interest: Interest,
     pub holders: Holders,
     pub store: RetainedStore,
-    pub clock: Clock,
+    pub clock: HybridClock,
     /// Shards that subscribe to each filter.
     pub filter_shards: BTreeMap<String, BTreeSet<u16>>,
     /// Shards with subscribers whose sessions outlive their connections, for each plain or shared filter.
@@ -165,7 +165,7 @@ pub struct Control {
     /// Members of each shared group, by shard.
     pub members: BTreeMap<String, BTreeMap<u16, GroupCount>>,
     pub waiters: BTreeMap<RequestId, Waiter>,
-    pub exclusive: Exclusive,
+    pub exclusive: ExclusiveClaims,
     pub exclusive_effects: Vec<Effect>,
     pub rounds: BTreeMap<RoundId, Round>,
     /// Sync requests of peers, each with the positions that the lanes have to reach before the answer.
@@ -199,12 +199,12 @@ impl Control {
             interest: Interest::new(3),
             holders: Holders::default(),
             store: RetainedStore { retained: Retained::default(), unsynced: Vec::new() },
-            clock: Clock::default(),
+            clock: HybridClock::default(),
             filter_shards: BTreeMap::new(),
             lasting_shards: BTreeMap::new(),
             members: BTreeMap::new(),
             waiters: BTreeMap::new(),
-            exclusive: Exclusive::default(),
+            exclusive: ExclusiveClaims::default(),
             exclusive_effects: Vec::new(),
             rounds: BTreeMap::new(),
             sync_requests: Vec::new(),
@@ -257,8 +257,8 @@ impl Control {
         let Some(slot) = self.slots.remove(&node) else { return };
         self.serving.remove(&node);
         self.interest.apply(&Change::Forget { destination: Destination::peer(slot) });
-        self.exclusive.forget(Destination::peer(slot));
-        self.holders.forget(Destination::peer(slot));
+        self.exclusive.remove_peer(Destination::peer(slot));
+        self.holders.remove_peer(Destination::peer(slot));
         self.tell_shards(|| ShardMessage::PeerForgotten(Destination::peer(slot)));
         self.peer_tables.retain(|(of, _), _| *of != node);
         self.unconfirmed.retain(|(of, _), _| *of != node);
@@ -296,9 +296,14 @@ impl Control {
                 key: text.into(),
                 count: value.map(GroupCount::from_bytes).unwrap_or_default(),
             }),
-            HOLDERS => self.holders.peer_entry(destination, key, value, mqtt::Now(self.now.at)),
+            HOLDERS => self.holders.update_peer_entry(destination, key, value, mqtt::Now(self.now.at)),
             EXCLUSIVE => {
-                self.exclusive.peer_entry(destination, &text.into(), value, &mut self.exclusive_effects);
+                self.exclusive.update_peer_claim(
+                    destination,
+                    &text.into(),
+                    value,
+                    &mut self.exclusive_effects,
+                );
             }
             _ => {
                 let shard = home_shard(&text, self.shards);
@@ -337,7 +342,7 @@ impl Effects for Control {
         self.effects.push(NodeEffect::Persist(state.to_vec()));
     }
 
-    fn wipe(&mut self, why: &Wipe) {
+    fn wipe(&mut self, why: &WipeReason) {
         self.effects.push(NodeEffect::Wipe(why.clone()));
     }
 
@@ -367,7 +372,7 @@ impl Effects for Control {
         self.unconfirmed.insert((node, table), keys);
         if table == HOLDERS {
             let destination = Destination::peer(self.slot(node));
-            self.holders.peer_reset(destination);
+            self.holders.begin_peer_snapshot(destination);
         }
     }
 
@@ -378,26 +383,27 @@ impl Effects for Control {
         }
         if table == HOLDERS {
             let destination = Destination::peer(self.slot(node));
-            self.holders.peer_complete(destination);
+            self.holders.finish_peer_snapshot(destination);
         }
     }
 
     fn node_down(&mut self, node: NodeId, how: DownReason) {
-        let absence = if how == DownReason::Silent { Absence::OutOfReach } else { Absence::Ended };
+        let absence =
+            if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
         assert!(self.serving.remove(&node).is_some(), "only a node that serves is masked");
         let destination = Destination::peer(self.slot(node));
         self.interest.apply(&match absence {
-            Absence::OutOfReach => Change::OutOfReach { destination },
-            Absence::Ended => Change::Mask { destination },
+            AbsenceReason::OutOfReach => Change::OutOfReach { destination },
+            AbsenceReason::Ended => Change::Mask { destination },
         });
-        if absence == Absence::OutOfReach {
+        if absence == AbsenceReason::OutOfReach {
             let tables =
                 [ROUTES, LASTING_GROUPS].into_iter().filter_map(|table| self.peer_tables.get(&(node, table)));
             let filters: Vec<_> =
                 tables.flatten().map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
-            self.holders.peer_silent(destination, filters.iter(), mqtt::Now(self.now.at));
+            self.holders.begin_absence(destination, filters.iter(), mqtt::Now(self.now.at));
         }
-        self.exclusive.mask(destination);
+        self.exclusive.mark_unreachable(destination);
         self.tell_shards(|| ShardMessage::PeerMasked(destination, absence));
     }
 
@@ -405,7 +411,7 @@ impl Effects for Control {
         let destination = Destination::peer(self.slot(node));
         self.interest.apply(&Change::Mask { destination });
         self.holders.end_absence(destination);
-        self.tell_shards(|| ShardMessage::PeerMasked(destination, Absence::Ended));
+        self.tell_shards(|| ShardMessage::PeerMasked(destination, AbsenceReason::Ended));
     }
 
     fn casts_lost(&mut self, node: NodeId) {
@@ -421,7 +427,7 @@ impl Effects for Control {
         let destination = Destination::peer(self.slot(node));
         self.interest.apply(&Change::Unmask { destination });
         self.holders.end_absence(destination);
-        self.exclusive.unmask(destination, &mut self.exclusive_effects);
+        self.exclusive.mark_reachable(destination, &mut self.exclusive_effects);
         self.tell_shards(|| ShardMessage::PeerUnmasked(destination, incarnation));
     }
 
@@ -432,7 +438,7 @@ impl Effects for Control {
     fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
         let from = Destination::peer(self.slot(from));
         if kind == MOVES {
-            self.holders.peer_moves(body);
+            self.holders.apply_peer_moves(body);
         } else if kind == HANDOFF
             && let Some(client) = broker::handoff_client_id(body)
         {

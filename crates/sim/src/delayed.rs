@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::delayed::{Key, due, key};
-use broker::replicated::{Chores, CopyAnswer, CopyQuery, INHERIT_MS, Replica};
+use broker::delayed::{Key, due_time, key};
+use broker::replicated::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, Replica};
 use broker::{Effects, Shard};
 use consensus::Now;
 use mqtt::{Epoch, Message};
@@ -57,7 +57,7 @@ pub struct DelayedTasks {
     number: u64,
     waiting: BTreeMap<u64, Then>,
     /// Answers that have come together with that of another query.
-    answers: Vec<(u64, CopyAnswer)>,
+    answers: Vec<(u64, DelayedCopyAnswer)>,
     is_restored: bool,
     has_uncopied: bool,
     barrier_since: Option<u64>,
@@ -95,13 +95,14 @@ impl DelayedTasks {
     pub fn step(&mut self, node: &mut Node<'_, impl Effects>) -> bool {
         self.answers.extend(node.replica.take_copy_answers());
         let (answers, is_due) = (std::mem::take(&mut self.answers), node.now.at >= self.wake_at);
-        let is_confirmed = |(batch, _): &mut (Option<u64>, _)| batch.is_none_or(|n| node.shard.is_logged(n));
+        let is_confirmed =
+            |(batch, _): &mut (Option<u64>, _)| batch.is_none_or(|n| node.shard.is_batch_committed(n));
         let confirmed: Vec<_> = self.published.extract_if(.., is_confirmed).collect();
         let has_work = is_due || !answers.is_empty() || !confirmed.is_empty();
         answers.into_iter().for_each(|(number, answer)| self.answered(number, answer, node));
         for (_, keys) in confirmed {
             node.store.0.retain(|key, _| !keys.contains(key));
-            self.send(CopyQuery::Remove(keys.into_iter().collect()), Then::Nothing, node);
+            self.send(DelayedCopyQuery::Remove(keys.into_iter().collect()), Then::Nothing, node);
         }
         if is_due {
             self.wake_at = node.now.at + STEP_MS;
@@ -111,18 +112,18 @@ impl DelayedTasks {
         has_work
     }
 
-    fn answered(&mut self, number: u64, answer: CopyAnswer, node: &mut Node<'_, impl Effects>) {
+    fn answered(&mut self, number: u64, answer: DelayedCopyAnswer, node: &mut Node<'_, impl Effects>) {
         match (self.waiting.remove(&number), answer) {
             (Some(Then::PassFence), _) => {
                 (self.barrier_since, self.fence_passed_at) = (None, Some(node.now.at))
             }
-            (Some(Then::Load(keys)), CopyAnswer::Applied) => {
-                self.send(CopyQuery::Load(keys), Then::Store, node)
+            (Some(Then::Load(keys)), DelayedCopyAnswer::Applied) => {
+                self.send(DelayedCopyQuery::Load(keys), Then::Store, node)
             }
-            (Some(Then::Store), CopyAnswer::Loaded(messages, rest)) => {
+            (Some(Then::Store), DelayedCopyAnswer::Loaded(messages, rest)) => {
                 messages.into_iter().for_each(|(key, message)| node.store.insert(key, message, node.now.at));
                 if !rest.is_empty() {
-                    self.send(CopyQuery::Load(rest), Then::Store, node);
+                    self.send(DelayedCopyQuery::Load(rest), Then::Store, node);
                 }
             }
             (Some(Then::Load(_) | Then::Store), _) => self.is_restored = false,
@@ -134,40 +135,43 @@ impl DelayedTasks {
         if self.waiting.values().any(|then| matches!(then, Then::Load(_) | Then::Store)) {
             return;
         }
-        let CopyAnswer::Chores(Chores { wants_all, overdue, orphans }) = self.ask(CopyQuery::Chores, node)
+        let DelayedCopyAnswer::Chores(DelayedSyncTasks { wants_all, overdue, orphans }) =
+            self.ask(DelayedCopyQuery::Chores, node)
         else {
             return;
         };
         self.has_uncopied |= wants_all;
         // A power cut may have taken inherited messages from the store.
         if !std::mem::replace(&mut self.is_restored, true)
-            && let CopyAnswer::Keys(keys) = self.ask(CopyQuery::From(0), node)
+            && let DelayedCopyAnswer::Keys(keys) = self.ask(DelayedCopyQuery::From(0), node)
             && let absent = node.store.absent(keys)
             && !absent.is_empty()
         {
-            return self.send(CopyQuery::Barrier, Then::Load(absent), node);
+            return self.send(DelayedCopyQuery::Barrier, Then::Load(absent), node);
         }
         let stale = node.store.absent(overdue);
         if !stale.is_empty() {
-            self.send(CopyQuery::Remove(stale), Then::Nothing, node);
+            self.send(DelayedCopyQuery::Remove(stale), Then::Nothing, node);
         }
         if let Some((owner, old)) = orphans {
-            let new: Vec<_> =
-                old.iter().map(|old| key(Epoch(due(*old).0.max(node.now.unix)), node.fx.stamp())).collect();
+            let new: Vec<_> = old
+                .iter()
+                .map(|old| key(Epoch(due_time(*old).0.max(node.now.unix)), node.fx.next_stamp()))
+                .collect();
             self.send(
-                CopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect()),
+                DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect()),
                 Then::Load(new),
                 node,
             );
         }
         if self.has_uncopied
-            && let CopyAnswer::Keys(keys) =
-                self.ask(CopyQuery::Unknown(node.store.0.keys().copied().collect()), node)
+            && let DelayedCopyAnswer::Keys(keys) =
+                self.ask(DelayedCopyQuery::Unknown(node.store.0.keys().copied().collect()), node)
         {
             self.has_uncopied = false;
             let lacking: Vec<_> = keys.into_iter().map(|key| (key, node.store.0[&key].0.clone())).collect();
             if !lacking.is_empty() {
-                self.send(CopyQuery::Keep(lacking), Then::Nothing, node);
+                self.send(DelayedCopyQuery::Keep(lacking), Then::Nothing, node);
             }
         }
     }
@@ -175,21 +179,21 @@ impl DelayedTasks {
     fn publish_due(&mut self, node: &mut Node<'_, impl Effects>) {
         let now = node.now;
         let is_published = |key: &Key| self.published.iter().any(|(_, keys)| keys.contains(key));
-        let all = node.store.0.keys().copied().take_while(|key| due(*key).0 <= now.unix);
+        let all = node.store.0.keys().copied().take_while(|key| due_time(*key).0 <= now.unix);
         let keys: Vec<_> = all.filter(|key| !is_published(key)).collect();
         let Some(first) = keys.first().filter(|_| now.at >= self.publishes_from) else { return };
-        if now.unix - due(*first).0 >= MARGIN_MS
+        if now.unix - due_time(*first).0 >= MARGIN_MS
             && self.fence_passed_at.is_none_or(|at| now.at - at >= MARGIN_MS)
         {
             if self.barrier_since.is_none() {
-                self.send(CopyQuery::Barrier, Then::PassFence, node);
+                self.send(DelayedCopyQuery::Barrier, Then::PassFence, node);
             }
             if now.at - *self.barrier_since.get_or_insert(now.at) < BARRIER_MS {
                 return;
             }
         }
-        let inherited = match self.ask(CopyQuery::Inherited(keys.clone()), node) {
-            CopyAnswer::Keys(inherited) => inherited,
+        let inherited = match self.ask(DelayedCopyQuery::Inherited(keys.clone()), node) {
+            DelayedCopyAnswer::Keys(inherited) => inherited,
             _ => Vec::new(),
         };
         let own = keys.iter().filter(|key| !inherited.contains(key));
@@ -202,14 +206,14 @@ impl DelayedTasks {
         }
     }
 
-    fn send(&mut self, query: CopyQuery, then: Then, node: &mut Node<'_, impl Effects>) {
+    fn send(&mut self, query: DelayedCopyQuery, then: Then, node: &mut Node<'_, impl Effects>) {
         self.number += 1;
         self.waiting.insert(self.number, then);
         node.replica.query_copies(self.number, query, node.now);
     }
 
     /// For the queries that the replica answers at once.
-    fn ask(&mut self, query: CopyQuery, node: &mut Node<'_, impl Effects>) -> CopyAnswer {
+    fn ask(&mut self, query: DelayedCopyQuery, node: &mut Node<'_, impl Effects>) -> DelayedCopyAnswer {
         self.number += 1;
         node.replica.query_copies(self.number, query, node.now);
         self.answers.extend(node.replica.take_copy_answers());

@@ -8,7 +8,9 @@ mod receiver;
 use std::collections::BTreeMap;
 
 use mqtt::{Epoch, Now};
-use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, Options, Order, Outcome, Pipeline, SinkLimits, Time};
+use pipeline::{
+    BUFFER_FULL, Batch, Capacity, Effects, KeyOrdering, Options, Outcome, Pipeline, SinkLimits, Time,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -81,8 +83,11 @@ impl Run {
             ttl_ms: pick(&mut rng, [None, None, Some(8_000)]),
             keeps_dead_letters: false,
         };
-        let limits =
-            SinkLimits { lanes: 8, batch_max: 100, order: pick(&mut rng, [Order::ByKey, Order::ByLane]) };
+        let limits = SinkLimits {
+            lanes: 8,
+            batch_max: 100,
+            order: pick(&mut rng, [KeyOrdering::ByKey, KeyOrdering::ByLane]),
+        };
         let keys = pick(&mut rng, [1, 3, 40, 5_000]);
         Run {
             now: 0,
@@ -126,7 +131,7 @@ impl Run {
             self.publish();
         }
         if let Some(disk) = &mut self.disk {
-            while self.machine.room() > 0
+            while self.machine.free_window_bytes() > 0
                 && let Some((number, record)) = disk.read()
             {
                 self.machine.push(number, record, time, &mut self.effects);

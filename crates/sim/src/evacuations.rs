@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use broker::Eviction;
+use broker::EvictionOptions;
 use broker::routes::Destination;
 use rand::RngExt;
 
@@ -31,7 +31,7 @@ fn step(world: &mut World) {
     let peers: Vec<_> = process.control.serving.keys().copied().collect();
     let recipients = peers.into_iter().map(|peer| Destination::peer(process.control.slot(peer))).collect();
     let moves = process.shard_input(shard, now, |shard, now, fx| {
-        shard.evict_clients(evictions, &Eviction::default(), now, fx);
+        shard.evict_clients(evictions, &EvictionOptions::default(), now, fx);
         let moves = shard.continue_push(2, now, fx);
         if moves.is_none() {
             shard.begin_push(usize::MAX, recipients);

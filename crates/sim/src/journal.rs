@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker::replicated::{Known, Sessions};
-use consensus::{Blob, Bytes, Checkpoint, Effect, Fork, RECORD_HEADER_BYTES, Read, Recovery};
+use broker::replicated::{Sessions, SurvivingQueues};
+use consensus::{Blob, Bytes, CheckpointStep, Effect, Fork, JournalRead, RECORD_HEADER_BYTES, Recovery};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -35,17 +35,17 @@ impl Journal {
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.synced);
         if !self.checkpoint.is_empty() {
             let first =
-                recovery.checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
+                recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
             for (address, end) in self.records.range(first..) {
-                recovery.record(*address, &self.bytes[contents(*address, *end)]);
+                recovery.replay_record(*address, &self.bytes[contents(*address, *end)]);
             }
         }
         recovery.finish(self.synced);
         if self.is_torn {
-            recovery.torn();
+            recovery.mark_torn();
         }
         if self.is_copy {
-            recovery.copied();
+            recovery.mark_copied();
         }
         recovery
     }
@@ -76,17 +76,17 @@ impl Journal {
     }
 
     /// The proposals that import the oldest journal that was set aside.
-    pub fn import(&self, known: Known) -> Vec<Vec<u8>> {
+    pub fn import(&self, known: SurvivingQueues) -> Vec<Vec<u8>> {
         let Some((mut old, fork)) = self.set_aside.first().cloned() else { return Vec::new() };
         let mut recovery = old.recover(1, 0);
-        let drafts = recovery.final_state().since(fork).import(known);
+        let drafts = recovery.final_state().diverged_since(fork).into_import(known);
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 old.append(address, &record);
             }
         }
         let proposals = drafts.map(|draft| {
-            let all = old.read(&Read::Bytes(draft.blobs.iter().map(Blob::range).collect()));
+            let all = old.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
             let intact =
                 draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
             (draft.finish)(intact.collect())
@@ -94,17 +94,17 @@ impl Journal {
         proposals.collect()
     }
 
-    pub fn read(&self, read: &Read) -> Vec<Bytes> {
+    pub fn read(&self, read: &JournalRead) -> Vec<Bytes> {
         let copy = |Range { start, end }: Range<usize>| {
             let mut bytes = self.bytes.get(start..end.min(self.bytes.len())).unwrap_or_default().to_vec();
             bytes.resize(end - start, 0);
             bytes.into()
         };
         match read {
-            Read::Bytes(ranges) => {
+            JournalRead::Bytes(ranges) => {
                 ranges.iter().map(|range| copy(range.start as usize..range.end as usize)).collect()
             }
-            Read::Records(range) => {
+            JournalRead::Records(range) => {
                 self.records.range(range.clone()).map(|(at, end)| copy(contents(*at, *end))).collect()
             }
         }
@@ -114,11 +114,11 @@ impl Journal {
         self.bytes.iter_mut().skip(address as usize).zip(bytes).for_each(|(old, new)| *old = *new);
     }
 
-    pub fn write_checkpoint(&mut self, step: Checkpoint) {
+    pub fn write_checkpoint(&mut self, step: CheckpointStep) {
         match step {
-            Checkpoint::Begin(piece) => self.unfinished = vec![piece],
-            Checkpoint::Piece(piece) => self.unfinished.push(piece),
-            Checkpoint::End { before, live } => {
+            CheckpointStep::Begin(piece) => self.unfinished = vec![piece],
+            CheckpointStep::Piece(piece) => self.unfinished.push(piece),
+            CheckpointStep::End { before, live } => {
                 self.checkpoint = std::mem::take(&mut self.unfinished);
                 (self.records, self.collected) =
                     (self.records.split_off(&before), self.collected.max(before));

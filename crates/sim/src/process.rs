@@ -134,7 +134,7 @@ impl Process {
                 value.as_deref(),
                 cluster::replica::Origin::Local,
             );
-            node.loaded(*stamp);
+            node.observe_stamp(*stamp);
         }
         let workers = (0..shards).map(|n| {
             let destination = Destination::shard(n as u16);
@@ -153,7 +153,7 @@ impl Process {
             for worker in workers.iter_mut().filter(|_| settings.buffer_bytes_max.is_some()) {
                 let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
                 worker.io.rule = Some(Rule::new(buffer, rng.random()));
-                worker.shard.select(Rule::selection());
+                worker.shard.select_events(Rule::selection());
             }
             Box::new(replicated)
         });
@@ -183,14 +183,14 @@ impl Process {
     /// Sets or removes an entry of an own table, and tells the peers if it has changed.
     pub fn set_own(&mut self, table: TableId, key: &[u8], value: Option<&[u8]>) {
         if let Some(former) = self.control.set_own(table, key, value) {
-            self.node.changed(table, key, former.as_deref(), value);
+            self.node.record_table_change(table, key, former.as_deref(), value);
         }
     }
 
     /// Returns when the earliest timer of the process is due.
     pub fn wake_at(&self) -> Option<u64> {
         let shards = self.workers.iter().enumerate().filter_map(|(n, worker)| {
-            let at = if worker.shard.has_unopened() { 0 } else { worker.shard.wake_at()?.0 };
+            let at = if worker.shard.has_unopened_sessions() { 0 } else { worker.shard.wake_at()?.0 };
             Some(at.max(self.busy_until(n)))
         });
         let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
@@ -229,7 +229,7 @@ impl Process {
         let workers = &self.workers;
         let is_done = |(shard, slot, frames): &LanePosition| {
             let lane = workers[*shard].io.lanes_out.get(slot);
-            lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.done() >= *frames)
+            lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.finished_frames() >= *frames)
         };
         let syncs = &mut self.control.sync_requests;
         for (asked, _) in syncs.extract_if(.., |(_, positions)| positions.iter().all(is_done)) {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use broker::replicated::{Batch, BufferQuery, Output, Replica, Sessions};
+use broker::replicated::{BufferQuery, Replica, ReplicaOutput, RequestBatch, Sessions};
 use broker::routes::Change;
 use broker::{SessionDurability, Settings};
 use cluster::{NodeId, Now};
-use consensus::{Capacity, Machine, NodeKey, Rack, Read, Recovery, Setup, Standing, Uptime};
+use consensus::{Capacity, JournalRead, Machine, MemberState, NodeKey, Rack, Recovery, Setup, Uptime};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -58,15 +58,15 @@ impl Replication {
 pub struct View {
     pub own: NodeId,
     pub incarnation: u64,
-    pub others: Vec<(NodeId, Standing)>,
+    pub others: Vec<(NodeId, MemberState)>,
 }
 
 /// A message of another thread to the replica.
 pub enum ReplicaInput {
     View(View),
-    Batch(Batch),
+    Batch(RequestBatch),
     Synced(u64),
-    Read(u64, Read),
+    Read(u64, JournalRead),
     CheckpointWritten(u64, bool),
     /// Changes of the routes become visible to the shards.
     Routes(Vec<Change>),
@@ -79,7 +79,7 @@ pub struct Replicated {
     pub replica: Option<Replica>,
     /// Until then: the contents of the journal, and batches.
     pub recovery: Option<Recovery<Sessions>>,
-    pub early: Vec<Batch>,
+    pub early: Vec<RequestBatch>,
     /// The last view that control has sent. `None` while the node changes its cluster.
     pub told: Option<View>,
     pub members_may_differ: bool,
@@ -89,7 +89,7 @@ pub struct Replicated {
     pub turn_at: Option<u64>,
     /// The replica applies entries until then. Its output waits.
     pub busy_until: u64,
-    pub output: Option<Output>,
+    pub output: Option<ReplicaOutput>,
     /// Time of applying that has not added up to a millisecond yet.
     owed_micros: u64,
     /// Proposals of an import that are not applied yet.
@@ -166,7 +166,7 @@ impl Replicated {
         self.replica.as_mut()
     }
 
-    pub fn submit(&mut self, batch: Batch, now: consensus::Now) {
+    pub fn submit(&mut self, batch: RequestBatch, now: consensus::Now) {
         match self.replica_mut() {
             Some(replica) => replica.submit(batch, now),
             None => self.early.push(batch),
@@ -179,13 +179,13 @@ impl Replicated {
             self.seed = self.seed.rotate_left(17) ^ view.incarnation;
             let seed = self.seed;
             let setup = Setup {
-                node: NodeKey::of(view.own.0),
+                node: NodeKey::from_uuid(view.own.0),
                 run: view.incarnation,
                 seed,
                 is_wanted: self.settings.durability == SessionDurability::Quorum,
                 voters: 3,
                 rack: [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)]
-                    .map(Rack::named),
+                    .map(Rack::from_name),
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
                 slice: self.settings.slice,
@@ -198,8 +198,10 @@ impl Replicated {
         }
         let (early, others) = (std::mem::take(&mut self.early), view.others.iter());
         let Some(replica) = self.replica_mut() else { return };
-        replica
-            .set_nodes(&others.map(|(id, standing)| (NodeKey::of(id.0), *standing)).collect::<Vec<_>>(), now);
+        replica.set_nodes(
+            &others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(),
+            now,
+        );
         early.into_iter().for_each(|batch| replica.submit(batch, now));
     }
 
@@ -214,7 +216,9 @@ impl Replicated {
         let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
         let memory_reserve = self.settings.memory_max.unwrap_or(0) * (REFUSING_FROM - SHORT_FROM) / 200;
         replica.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
-        frames.into_iter().for_each(|(from, frame)| replica.receive(NodeKey::of(from.0), &frame.into(), now));
+        frames
+            .into_iter()
+            .for_each(|(from, frame)| replica.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
         self.output = Some(replica.turn(now));
         self.turn_at = replica.wake_at(now).map(|at| at.max(now.at + 1));
         self.memory_peak = self.memory_peak.max(replica.sessions().size().image);

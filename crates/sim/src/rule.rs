@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::replicated::{Buffer, Records};
-use broker::{DropReason, Event, EventKind, Scope, Selection, Selector, Shard};
+use broker::{DropReason, Event, EventKind, Selection, Selector, SelectorScope, Shard};
 
 const ROOTS: [&str; 2] = ["t/", "r/"];
 
@@ -45,7 +45,7 @@ impl Rule {
 
     pub fn selection() -> Selection {
         let filters = ROOTS.map(|root| format!("{root}+/+")).into();
-        Selection::new(&[Selector::new(&[EventKind::Published], Scope::Topics(filters))])
+        Selection::new(&[Selector::new(&[EventKind::Published], SelectorScope::Topics(filters))])
     }
 
     pub fn selects(topic: &str) -> bool {
@@ -60,11 +60,15 @@ impl Rule {
         self.last_id = self.last_id.wrapping_add(1);
         let row = [&self.last_id.to_be_bytes(), &client.to_be_bytes(), message.payload].concat();
         self.records.trigger = event.into();
-        self.records.push(buffer, message.created, &[&pipeline::format::head(client, &row, &[]), &row]);
+        self.records.push(
+            buffer,
+            message.created,
+            &[&pipeline::format::encode_header(client, &row, &[]), &row],
+        );
     }
 
     /// The reason why the buffer cannot take the record of a message to this topic.
-    pub fn blockage(&self, shard: &Shard, topic: &str) -> Option<DropReason> {
-        shard.blockage(self.buffer.as_ref()?).filter(|_| Rule::selects(topic))
+    pub fn backpressure(&self, shard: &Shard, topic: &str) -> Option<DropReason> {
+        shard.backpressure(self.buffer.as_ref()?).filter(|_| Rule::selects(topic))
     }
 }

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::holders::HolderChange;
-use broker::retained::Search;
+use broker::retained::RetainedSearch;
 use broker::routes::{Destination, GroupCount, Interest};
-use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait, delayed};
-use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
+use broker::{
+    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket,
+    delayed,
+};
+use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Version};
@@ -47,7 +50,7 @@ pub enum ControlMessage {
     Holders(HolderChange),
     Claim { client: String, stamp: Option<Stamp> },
     Handoff { peer: Destination, bytes: TracedBytes },
-    SyncRoutes { extent: Extent, ticket: Ticket },
+    SyncRoutes { extent: RouteSyncScope, ticket: Ticket },
     AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
     GiveBack { filter: String, ticket: Ticket },
 }
@@ -63,7 +66,7 @@ pub struct Socket {
     /// Its next PUBLISH has waited for a buffer since then, and is refused after so many milliseconds.
     pub blocked_since: Option<u64>,
     pub quorum_wait: Option<std::time::Duration>,
-    pub ended: Option<Cause>,
+    pub ended: Option<ConnectionEndCause>,
 }
 
 /// The data lane from this shard to a peer.
@@ -78,7 +81,7 @@ pub struct LaneOut {
 impl LaneOut {
     /// Adapts the lane to the current run of the peer's process.
     pub fn renew(&mut self, run: Incarnation) {
-        if self.lane.renew(run) == Ordering::Greater {
+        if self.lane.update_peer_incarnation(run) == Ordering::Greater {
             self.stream = None;
         }
     }
@@ -98,7 +101,7 @@ pub struct Frames {
     pub replica: Vec<Vec<u8>>,
 }
 
-impl Sink for Frames {
+impl FrameSink for Frames {
     fn frame(&mut self, kind: u8, body: &[u8]) {
         match kind {
             FORWARD => self.forwarded.push(body.to_vec()),
@@ -191,7 +194,7 @@ impl Effects for ShardEffects<'_> {
         &mut self.io.socket(conn).out
     }
 
-    fn close(&mut self, conn: ConnId, cause: Cause) {
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         assert!(self.io.socket(conn).ended.replace(cause).is_none(), "a connection is closed once");
     }
 
@@ -231,25 +234,25 @@ impl Effects for ShardEffects<'_> {
         });
     }
 
-    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait {
+    fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
         self.io.to_control.push(ControlMessage::SyncRoutes { extent, ticket });
-        Wait::Later
+        Completion::Later
     }
 
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.io.to_control.push(ControlMessage::Claim { client: client.to_string(), stamp });
     }
 
-    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+    fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         let (client, filters) = (Arc::clone(client), filters.to_vec());
         self.io.to_control.push(ControlMessage::AskExclusive { client, filters, ticket });
     }
 
-    fn give_back(&mut self, filter: &str, ticket: Ticket) {
+    fn release_exclusive(&mut self, filter: &str, ticket: Ticket) {
         self.io.to_control.push(ControlMessage::GiveBack { filter: filter.to_owned(), ticket });
     }
 
-    fn stamp(&mut self) -> Stamp {
+    fn next_stamp(&mut self) -> Stamp {
         self.control.clock.tick(self.node.identity().id, None, self.now)
     }
 
@@ -258,21 +261,26 @@ impl Effects for ShardEffects<'_> {
         self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
     }
 
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+    ) -> (Completion, Option<Stamp>) {
         let view = message.view();
         let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
         match at {
-            Some(_) if self.retained_stamp(view.topic) >= at => return (Wait::Over, None),
+            Some(_) if self.retained_stamp(view.topic) >= at => return (Completion::Over, None),
             Some(stamp) => {
                 self.control.store.apply(key, stamp, value, Origin::Local);
-                self.node.written(RETAINED, key, stamp, self.control);
+                self.node.announce_map_record(RETAINED, key, stamp, self.control);
             }
-            None => self.node.write(RETAINED, key, value, self.now, self.control),
+            None => self.node.write_map_record(RETAINED, key, value, self.now, self.control),
         }
         let stamp = self.retained_stamp(view.topic);
         self.io.storing.push(ticket);
         self.io.retained.push((message.clone(), stamp));
-        (Wait::Later, stamp)
+        (Completion::Later, stamp)
     }
 
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
@@ -287,21 +295,21 @@ impl Effects for ShardEffects<'_> {
         }
     }
 
-    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         self.control.store.retained.matches(search, self.now.unix, into)
     }
 
-    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+    fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         self.io.delayed.push((delayed::key(due, stamp), message.to_message()));
         self.io.storing.push(ticket);
         true
     }
 
-    fn event(&mut self, event: Event<'_>) {
+    fn report_event(&mut self, event: Event<'_>) {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
     }
 
-    fn records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+    fn drain_records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
         self.io.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, LetterQuery};
+use broker::replicated::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
 use pipeline::{
-    Batch, Capacity, Consumer, ConsumerEffect, ConsumerOptions, Options, Order, Outcome, Pipeline,
+    Batch, Capacity, Consumer, ConsumerEffect, ConsumerOptions, KeyOrdering, Options, Outcome, Pipeline,
     SinkLimits, Time,
 };
 
 use crate::rule::Row;
 
-pub const LIMITS: SinkLimits = SinkLimits { lanes: 2, batch_max: 4, order: Order::ByLane };
+pub const LIMITS: SinkLimits = SinkLimits { lanes: 2, batch_max: 4, order: KeyOrdering::ByLane };
 
 pub enum SinkInput {
     Wake,
@@ -20,7 +20,7 @@ pub enum SinkInput {
     Outcomes(u64, Vec<Outcome>),
     Checked(bool),
     /// An operator lists or resends the dead letters.
-    DeadLetters(LetterQuery),
+    DeadLetters(DeadLetterQuery),
     /// An operator saves the action again.
     Reconfigure,
     /// The plugin is reloaded: the consumer closes, and a new one begins.
@@ -66,7 +66,7 @@ impl SinkTask {
             read_bytes_min: window_bytes / 32,
             fetch_ms: 10,
             bytes_max,
-            letter_limit: pipeline::LetterLimit::default(),
+            letter_limit: pipeline::DeadLetterLimit::default(),
             is_replicated: true,
         };
         let buffer = Buffer::new("action");
@@ -90,7 +90,7 @@ impl SinkTask {
         match input {
             SinkInput::Wake => {}
             SinkInput::Answer(number, answer) => match (self.queries.remove(&number), answer) {
-                (Some(Some(query)), answer) => self.consumer.answered(query, answer, time, &mut effects),
+                (Some(Some(query)), answer) => self.consumer.handle_answer(query, answer, time, &mut effects),
                 (Some(None), answer) => self.dead_letters = letters_of(answer),
                 (None, _) => {}
             },
@@ -99,7 +99,7 @@ impl SinkTask {
                     self.consumer.complete(batch, outcomes, time, &mut effects);
                 }
             }
-            SinkInput::Checked(reaches_sink) => self.consumer.checked(reaches_sink),
+            SinkInput::Checked(reaches_sink) => self.consumer.handle_sink_check(reaches_sink),
             SinkInput::DeadLetters(query) => {
                 out.push(self.query(None, BufferQuery::DeadLetters(self.buffer.clone(), query)))
             }
@@ -110,7 +110,7 @@ impl SinkTask {
             }
             SinkInput::ReplicaEnded => {
                 for query in take(&mut self.queries).into_values().flatten() {
-                    self.consumer.answered(query, BufferAnswer::Unavailable, time, &mut effects);
+                    self.consumer.handle_answer(query, BufferAnswer::Unavailable, time, &mut effects);
                 }
             }
         }

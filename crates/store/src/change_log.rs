@@ -1,5 +1,5 @@
-//! An append-only log of changes of one space, for an owner that has all its records in memory (ADR 0053). An append costs a
-//! fraction of a write to the engine, because nothing is sorted or indexed.
+//! An append-only log of the changes to one keyspace, for an owner that keeps all its records in memory (ADR 0053). An
+//! append is much cheaper than a write to the storage engine, because nothing is sorted or indexed.
 //!
 //! Format 1: the files `NUMBER-SALT.v1` consist of [records](crate::segments::record) whose number is the salt. A record has one
 //! or more changes: the lengths of the key (2 bytes) and of the value (4), both big endian, then the key and the value.
@@ -15,18 +15,18 @@ use crate::segments::record::{self, HEADER_BYTES};
 use crate::{Damage, Space, Store, StoreError, create_private_folder, repair};
 
 const FORMAT: u32 = 1;
-/// A record ends with the change that takes it to this size. Damage costs whole records.
+/// Target size of a log record: it ends with the change that reaches this size. Damage loses whole records.
 const RECORD_BYTES: usize = 32 << 10;
 
-/// The files of a log: any number of sealed ones, and the one that grows.
+/// The files of a change log: any number of sealed files, and the active file that receives appends.
 pub struct ChangeLog {
     path: PathBuf,
-    /// Stays open, so that a sync needs no free descriptor.
+    /// The log's directory. It stays open, so that a sync needs no free file descriptor.
     folder: File,
     has_new_names: bool,
-    /// Oldest first.
-    sealed: Vec<Name>,
-    name: Name,
+    /// The sealed files, oldest first.
+    sealed: Vec<LogFileName>,
+    name: LogFileName,
     file: File,
     end: u64,
     /// Buffers for the changes of a record, and for the record.
@@ -35,9 +35,9 @@ pub struct ChangeLog {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Name {
+struct LogFileName {
     number: u64,
-    /// It is in the name, where damage to the content cannot reach it.
+    /// The checksum salt. It is stored in the file name, so that damage to the content cannot affect it.
     salt: u64,
 }
 
@@ -57,16 +57,16 @@ impl ChangeLog {
             if is_new {
                 files::sync_parent(path)?;
             }
-            let mut sealed = list(path)?;
+            let mut sealed = list_log_files(path)?;
             for name in &sealed {
-                let file = name.within(path);
-                let mut scan = read(&file, name.salt, &mut visit)?;
+                let file = name.path_in(path);
+                let mut scan = scan_log_file(&file, name.salt, &mut visit)?;
                 scan.is_cut_off &= sealed.last() == Some(name);
                 if !scan.damaged.is_empty() {
                     remove_damage(&file, &scan, store, space)?;
                 }
             }
-            let name = sealed.pop().unwrap_or(Name { number: 0, salt });
+            let name = sealed.pop().unwrap_or(LogFileName { number: 0, salt });
             let file = name.open(path)?;
             Ok(ChangeLog {
                 path: path.to_owned(),
@@ -83,8 +83,8 @@ impl ChangeLog {
         open().map_err(|error| StoreError::new(path, error.into()))
     }
 
-    /// Appends changes: a key of at most 65,535 bytes, and a value in two parts. They then survive the end of the process. After
-    /// an error the next call writes to the same place.
+    /// Appends changes, each a key of at most 65,535 bytes and a value in two parts. They then survive a process crash.
+    /// After an error the next call writes at the same file offset.
     pub fn append<'a>(
         &mut self,
         changes: impl Iterator<Item = (&'a [u8], impl AsRef<[u8]>, &'a [u8])>,
@@ -104,9 +104,9 @@ impl ChangeLog {
             record::encode(&mut self.record, self.name.salt, self.name.salt, &[&self.changes[..], tail]);
             self.changes.clear();
             if let Err(error) = self.file.write_all_at(&self.record, end) {
-                // If this fails too, the next start removes the incomplete record.
+                // If the truncation fails too, the next start removes the incomplete record.
                 let _ = self.file.set_len(self.end);
-                return Err(self.failed(error));
+                return Err(self.store_error(error));
             }
             end += self.record.len() as u64;
         }
@@ -117,15 +117,15 @@ impl ChangeLog {
     /// Makes all changes survive a power cut. After an error, those since the last success must be appended again.
     pub fn sync(&mut self) -> Result<(), StoreError> {
         (self.changes, self.record) = (Vec::new(), Vec::new());
-        self.file.sync_data().map_err(|error| self.failed(error))?;
+        self.file.sync_data().map_err(|error| self.store_error(error))?;
         if self.has_new_names {
-            self.folder.sync_all().map_err(|error| self.failed(error))?;
+            self.folder.sync_all().map_err(|error| self.store_error(error))?;
             self.has_new_names = false;
         }
         Ok(())
     }
 
-    /// Returns the size of the file that grows.
+    /// Returns the size of the active file in bytes.
     pub fn bytes(&self) -> u64 {
         self.end
     }
@@ -135,20 +135,20 @@ impl ChangeLog {
         !self.sealed.is_empty()
     }
 
-    /// Begins a new file. The caller has synced the present one.
+    /// Seals the active file and begins a new one. The caller must have synced the active file.
     pub fn seal(&mut self) -> Result<(), StoreError> {
-        let next = Name { number: self.name.number + 1, salt: self.name.salt.wrapping_add(1) };
-        self.file = next.open(&self.path).map_err(|error| self.failed(error))?;
+        let next = LogFileName { number: self.name.number + 1, salt: self.name.salt.wrapping_add(1) };
+        self.file = next.open(&self.path).map_err(|error| self.store_error(error))?;
         self.sealed.push(std::mem::replace(&mut self.name, next));
         (self.end, self.has_new_names) = (0, true);
         Ok(())
     }
 
-    /// Deletes the sealed files. The oldest goes first, so that no change outlives a later one.
+    /// Deletes the sealed files, oldest first, so that a crash cannot leave an old change without the later ones.
     pub fn remove_sealed(&mut self) -> Result<(), StoreError> {
         while let Some(oldest) = self.sealed.first() {
-            match fs::remove_file(oldest.within(&self.path)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(self.failed(error)),
+            match fs::remove_file(oldest.path_in(&self.path)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(self.store_error(error)),
                 _ => self.sealed.remove(0),
             };
             self.has_new_names = true;
@@ -159,39 +159,39 @@ impl ChangeLog {
     /// Deletes all changes.
     pub fn clear(&mut self) -> Result<(), StoreError> {
         self.remove_sealed()?;
-        self.file.set_len(0).map_err(|error| self.failed(error))?;
+        self.file.set_len(0).map_err(|error| self.store_error(error))?;
         self.end = 0;
         Ok(())
     }
 
-    fn failed(&self, error: io::Error) -> StoreError {
+    fn store_error(&self, error: io::Error) -> StoreError {
         StoreError::new(&self.path, error.into())
     }
 }
 
-impl Name {
-    /// Returns the name of a file, and its format.
-    fn parse(text: &str) -> Option<(Name, u32)> {
+impl LogFileName {
+    /// Parses a file name, and returns it with its format version.
+    fn parse(text: &str) -> Option<(LogFileName, u32)> {
         let (number, rest) = text.split_once('-')?;
         let (salt, format) = rest.split_once(".v")?;
-        let name = Name { number: number.parse().ok()?, salt: u64::from_str_radix(salt, 16).ok()? };
+        let name = LogFileName { number: number.parse().ok()?, salt: u64::from_str_radix(salt, 16).ok()? };
         Some((name, format.parse().ok()?))
     }
 
-    fn within(self, folder: &Path) -> PathBuf {
+    fn path_in(self, folder: &Path) -> PathBuf {
         folder.join(format!("{:08}-{:016x}.v{FORMAT}", self.number, self.salt))
     }
 
     fn open(self, folder: &Path) -> io::Result<File> {
-        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(self.within(folder))
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(self.path_in(folder))
     }
 }
 
 /// Returns the files of a log, oldest first.
-fn list(folder: &Path) -> io::Result<Vec<Name>> {
+fn list_log_files(folder: &Path) -> io::Result<Vec<LogFileName>> {
     let mut names = Vec::new();
     for file in fs::read_dir(folder)? {
-        match file?.file_name().to_str().and_then(Name::parse) {
+        match file?.file_name().to_str().and_then(LogFileName::parse) {
             Some((name, FORMAT)) => names.push(name),
             Some((_, format)) => {
                 return Err(io::Error::other(format!("a later release has written format {format}")));
@@ -203,8 +203,8 @@ fn list(folder: &Path) -> io::Result<Vec<Name>> {
     Ok(names)
 }
 
-/// Visits the changes of all intact records of a file, also behind damage.
-fn read(path: &Path, salt: u64, visit: &mut impl FnMut(&[u8], &[u8])) -> io::Result<JournalScan> {
+/// Calls `visit` for the changes in all intact records of a file, including the records after a damaged part.
+fn scan_log_file(path: &Path, salt: u64, visit: &mut impl FnMut(&[u8], &[u8])) -> io::Result<JournalScan> {
     let end = fs::metadata(path)?.len();
     let mut input = BufReader::with_capacity(1 << 16, LenientFile::open(path)?);
     let (mut scan, mut bytes, mut at) = (JournalScan::default(), Vec::new(), 0);
@@ -212,7 +212,7 @@ fn read(path: &Path, salt: u64, visit: &mut impl FnMut(&[u8], &[u8])) -> io::Res
         let left = (end - at) as usize;
         bytes.resize(HEADER_BYTES.min(left), 0);
         input.read_exact(&mut bytes)?;
-        let header = record::header(&bytes).filter(|(number, _)| *number == salt);
+        let header = record::parse_header(&bytes).filter(|(number, _)| *number == salt);
         let length = HEADER_BYTES + header.map_or(0, |(_, length)| length);
         if length <= left {
             bytes.resize(length, 0);
@@ -222,12 +222,12 @@ fn read(path: &Path, salt: u64, visit: &mut impl FnMut(&[u8], &[u8])) -> io::Res
             while let Some((key, value)) = next_change(&mut changes) {
                 visit(key, value);
             }
-            journal::push(&mut scan.intact, at..at + length as u64);
+            journal::push_merged_range(&mut scan.intact, at..at + length as u64);
             scan.is_cut_off = false;
             at += length as u64;
         } else {
             scan.is_cut_off |= scan.damaged.is_empty() && length > left;
-            journal::push(&mut scan.damaged, at..at + 1);
+            journal::push_merged_range(&mut scan.damaged, at..at + 1);
             input.seek_relative(1 - bytes.len() as i64)?;
             at += 1;
         }
@@ -251,7 +251,7 @@ fn remove_damage(file: &Path, scan: &JournalScan, store: &Store, space: &Space) 
         files: vec![file.to_owned()],
         spaces: Some(vec![space.0.to_string()]),
         only_last_write: scan.is_cut_off,
-        backup: repair::back_up(file, scan, &backup).is_ok().then_some(backup),
+        backup: repair::back_up_damaged_parts(file, scan, &backup).is_ok().then_some(backup),
     });
     journal::remove_damage(file, scan)
 }

@@ -25,7 +25,7 @@ impl Read for LenientFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = match self.file.read(into) {
             Err(error) if is_damage(&error) => {
-                // Page by page, because the next one may be readable.
+                // Read page by page, because the page after a damaged one may be readable.
                 let left = (PAGE - self.at % PAGE).min(into.len() as u64) as usize;
                 let page = &mut into[..left];
                 self.file.seek(SeekFrom::Start(self.at))?;

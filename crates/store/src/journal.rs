@@ -45,7 +45,7 @@ pub struct Batch {
 }
 
 /// The result of reading at one position of a file.
-enum Parsed {
+enum ParsedBatch {
     Intact {
         batch: Batch,
         end: u64,
@@ -55,7 +55,7 @@ enum Parsed {
         batch: Batch,
         end: u64,
     },
-    /// There is no batch. Its entries are valid up to this position.
+    /// No batch starts here. The bytes up to `up_to` looked like valid entries.
     NoBatch {
         up_to: u64,
     },
@@ -66,14 +66,14 @@ enum Parsed {
 pub struct JournalScan {
     pub intact: Vec<Range<u64>>,
     pub damaged: Vec<Range<u64>>,
-    /// The spaces changed by damaged batches; `None` if that is not readable.
+    /// The keyspaces that the damaged batches changed; `None` if their numbers are unreadable.
     pub spaces: Option<Vec<u64>>,
     /// Whether the data ends within a batch.
     pub is_cut_off: bool,
 }
 
-/// Scans a file. `sequence` is the number of the last intact batch before the file, and afterwards that of the last one
-/// in it. `visit` is called with each intact batch.
+/// Scans a journal file, and calls `visit` with each intact batch. On entry `sequence` is the number of the last intact
+/// batch before this file; on return it is the number of the last intact batch in it.
 pub fn scan(
     path: &Path,
     sequence: &mut Option<u64>,
@@ -83,34 +83,34 @@ pub fn scan(
     let end_of_data = end_of_data(&mut input)?;
     let (mut scan, mut at) = (JournalScan { spaces: Some(Vec::new()), ..JournalScan::default() }, 0);
     while at < end_of_data {
-        let end = match read(&mut input, at)? {
-            Parsed::Intact { batch, end } => {
+        let end = match read_batch_at(&mut input, at)? {
+            ParsedBatch::Intact { batch, end } => {
                 *sequence = Some(batch.sequence);
                 visit(batch);
-                push(&mut scan.intact, at..end);
+                push_merged_range(&mut scan.intact, at..end);
                 at = end;
                 continue;
             }
-            Parsed::Corrupt { batch, end } => {
+            ParsedBatch::Corrupt { batch, end } => {
                 if let Some(spaces) = &mut scan.spaces {
                     spaces.extend(batch.changes.iter().map(|change| change.space));
                 }
                 end
             }
-            Parsed::NoBatch { up_to } => {
+            ParsedBatch::NoBatch { up_to } => {
                 scan.spaces = None;
                 scan.is_cut_off = up_to >= end_of_data;
-                next_batch(&mut input, at, end_of_data, *sequence)?
+                find_next_intact_batch(&mut input, at, end_of_data, *sequence)?
             }
         };
-        push(&mut scan.damaged, at..end);
+        push_merged_range(&mut scan.damaged, at..end);
         at = end;
     }
     Ok(scan)
 }
 
 /// Appends a range, merged with the previous one if they are adjacent.
-pub fn push(ranges: &mut Vec<Range<u64>>, next: Range<u64>) {
+pub fn push_merged_range(ranges: &mut Vec<Range<u64>>, next: Range<u64>) {
     match ranges.last_mut() {
         Some(last) if last.end == next.start => last.end = next.end,
         _ => ranges.push(next),
@@ -138,10 +138,9 @@ fn end_of_data(input: &mut BufReader<LenientFile>) -> io::Result<u64> {
 
 /// The position of the next intact batch after damage that begins at `damaged`, or the end of the data.
 ///
-/// The payload of a client may contain the bytes of a batch. If the real batch around it is damaged, the forged one
-/// would be found here. Its sequence number therefore has to be a plausible successor, and clients do not know the
-/// current one.
-fn next_batch(
+/// A client's payload may contain the bytes of a batch. If the real batch around it is damaged, this search would find the
+/// forged batch. So the sequence number must be a plausible successor of the last one, which clients do not know.
+fn find_next_intact_batch(
     input: &mut BufReader<LenientFile>,
     damaged: u64,
     end: u64,
@@ -164,7 +163,7 @@ fn next_batch(
                 continue;
             }
             let at = from + offset as u64;
-            if let Parsed::Intact { batch, .. } = read(input, at)?
+            if let ParsedBatch::Intact { batch, .. } = read_batch_at(input, at)?
                 && can_follow(at, batch.sequence)
             {
                 return Ok(at);
@@ -176,14 +175,14 @@ fn next_batch(
 }
 
 /// Reads the batch that begins at that position.
-fn read(input: &mut BufReader<LenientFile>, at: u64) -> io::Result<Parsed> {
+fn read_batch_at(input: &mut BufReader<LenientFile>, at: u64) -> io::Result<ParsedBatch> {
     let here = input.stream_position()?;
     input.seek_relative(at.cast_signed() - here.cast_signed())?;
     match parse(input) {
-        Ok(Some((batch, bytes, true))) => Ok(Parsed::Intact { batch, end: at + bytes }),
-        Ok(Some((batch, bytes, false))) => Ok(Parsed::Corrupt { batch, end: at + bytes }),
+        Ok(Some((batch, bytes, true))) => Ok(ParsedBatch::Intact { batch, end: at + bytes }),
+        Ok(Some((batch, bytes, false))) => Ok(ParsedBatch::Corrupt { batch, end: at + bytes }),
         Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-        _ => Ok(Parsed::NoBatch { up_to: input.stream_position()? }),
+        _ => Ok(ParsedBatch::NoBatch { up_to: input.stream_position()? }),
     }
 }
 
@@ -204,7 +203,8 @@ fn parse(input: &mut impl Read) -> io::Result<Option<(Batch, u64, bool)>> {
                 let [kind, compression, rest @ ..] = head;
                 let (space, rest) = rest.split_at(8);
                 let (key_len, value_len) = (u16::from_le_bytes([rest[0], rest[1]]), &rest[2..6]);
-                // Nothing is compressed here, so both lengths of the value are equal.
+                // This store uses no compression, so the stored length and the uncompressed length of the value must be
+                // equal.
                 if compression != 0 || value_len != &rest[6..10] {
                     return Ok(None);
                 }

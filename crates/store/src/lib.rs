@@ -28,8 +28,7 @@ pub use change_log::ChangeLog;
 use repair::CheckScope;
 pub use repair::Damage;
 
-/// Memory for cached blocks, in bytes. The owners of the records hold nearly all of them in memory, or read them only
-/// once.
+/// Size of the block cache in bytes. It is small, because callers keep nearly all records in memory or read them only once.
 const CACHE_BYTES: u64 = 512 << 10;
 /// Bytes buffered in memory over all spaces before they are flushed to table files. The engine needs about twice as
 /// much memory for them.
@@ -39,7 +38,7 @@ const IDLE_FLUSH_BYTES: u64 = 256 << 10;
 /// Bytes of journal on disk over all spaces before old journals are flushed.
 const JOURNAL_BYTES: u64 = 128 << 20;
 
-/// Minimum time between two checks of all files. On a full disk the engine can fail several times a second.
+/// Minimum time between two integrity checks of all files. On a full disk the engine can fail several times a second.
 const CHECK_PAUSE: Duration = Duration::from_secs(60);
 
 /// A record store in one directory. Clones are cheap and refer to the same store.
@@ -53,12 +52,12 @@ pub struct Store(Arc<Shared>);
 struct Shared {
     path: PathBuf,
     state: Mutex<State>,
-    /// Repaired damage that nobody has queried yet.
+    /// Reports of repaired damage that [`Store::take_damage`] has not returned yet.
     damage: Mutex<Vec<Damage>>,
 }
 
 struct State {
-    /// `None` after an error.
+    /// The open storage engine; `None` after an error has closed it.
     engine: Option<Arc<Engine>>,
     /// The files to check before the engine opens them again.
     scope: CheckScope,
@@ -77,7 +76,7 @@ struct Engine {
     has_flushed_buffers: AtomicBool,
 }
 
-/// The name of a space.
+/// The name of a keyspace: a separate set of keys and values within the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Space(Arc<str>);
 
@@ -153,7 +152,7 @@ impl Store {
     /// The space with that name; it is created if necessary.
     pub fn space(&self, name: &str) -> Result<Space, StoreError> {
         let space = Space(name.into());
-        self.with(|engine| engine.keyspace(&space).map(drop))?;
+        self.with_engine(|engine| engine.keyspace(&space).map(drop))?;
         Ok(space)
     }
 
@@ -164,7 +163,7 @@ impl Store {
             Durability::System => PersistMode::Buffer,
             Durability::Disk => PersistMode::SyncData,
         };
-        self.with(|engine| {
+        self.with_engine(|engine| {
             let changes = engine.database.batch().durability(Some(mode));
             let mut batch = Batch { engine, changes, bytes: 0, fault: None };
             fill(&mut batch);
@@ -192,31 +191,31 @@ impl Store {
         space: &Space,
         first: &[u8],
     ) -> Result<impl Iterator<Item = Result<Record, StoreError>> + use<>, StoreError> {
-        let records = self.with(|engine| Ok(engine.keyspace(space)?.range(first..)))?;
+        let records = self.with_engine(|engine| Ok(engine.keyspace(space)?.range(first..)))?;
         let store = self.clone();
         Ok(records.map(move |guard| {
-            let (key, value) = guard.into_inner().map_err(|cause| store.close(cause))?;
+            let (key, value) = guard.into_inner().map_err(|cause| store.close_after_error(cause))?;
             Ok((key.as_ref().into(), value.as_ref().into()))
         }))
     }
 
     /// Writes everything committed so far to disk.
     pub fn sync(&self) -> Result<(), StoreError> {
-        self.with(|engine| engine.database.persist(PersistMode::SyncData))
+        self.with_engine(|engine| engine.database.persist(PersistMode::SyncData))
     }
 
     /// Flushes buffered records to table files and frees their memory, if there are enough of them. To be called when
     /// nothing has been written for a moment. Returns `false` if it must be called again after another moment.
     pub fn flush_when_idle(&self) -> Result<bool, StoreError> {
-        self.with(Engine::flush_when_idle)
+        self.with_engine(Engine::flush_when_idle)
     }
 
     /// Runs `work` on the engine. After an error the engine is closed, because it would refuse all further operations.
-    fn with<T>(&self, work: impl FnOnce(&Engine) -> fjall::Result<T>) -> Result<T, StoreError> {
+    fn with_engine<T>(&self, work: impl FnOnce(&Engine) -> fjall::Result<T>) -> Result<T, StoreError> {
         let engine = self.engine()?;
         let done = work(&engine);
         drop(engine);
-        done.map_err(|cause| self.close(cause))
+        done.map_err(|cause| self.close_after_error(cause))
     }
 
     /// The engine. It is opened again if an error has closed it.
@@ -239,7 +238,7 @@ impl Store {
 
     /// Closes the engine after an error. An I/O error of the journal does not indicate damage to other files; after any
     /// other error all files are checked.
-    fn close(&self, cause: fjall::Error) -> StoreError {
+    fn close_after_error(&self, cause: fjall::Error) -> StoreError {
         let mut state = self.0.state.lock();
         let closed = state.engine.take();
         if closed.is_some() {
@@ -268,8 +267,8 @@ impl Engine {
         if let Some((_, keyspace)) = spaces.iter().find(|(name, _)| name == space) {
             return Ok(keyspace.clone());
         }
-        // Only `Engine::flush` flushes the space. Filters are disabled, because the owner of the records never looks
-        // up keys that do not exist.
+        // Only `Engine::flush` flushes the keyspace. Bloom filters are disabled, because callers never look up keys that do
+        // not exist.
         let options = KeyspaceCreateOptions::default()
             .max_memtable_size(u64::MAX)
             .filter_policy(FilterPolicy::disabled())
@@ -299,7 +298,7 @@ impl Engine {
             return Ok(false);
         }
         if self.has_flushed_buffers.swap(false, Ordering::Relaxed) {
-            // The engine frees flushed buffers only when the next flush of any space begins, so this causes a tiny one.
+            // The engine frees flushed buffers only when the next flush of any keyspace begins, so trigger a tiny flush.
             let mark = self.keyspace(&Space("rest".into()))?;
             mark.insert(b"rest", b"")?;
             mark.rotate_memtable()?;

@@ -11,7 +11,7 @@ use crate::files;
 /// File in the folder of the store: one line per space, with its number and its name.
 const FILE: &str = "spaces";
 
-/// The names by number, as far as the file is readable.
+/// Returns the keyspace names by keyspace number, as far as the file is readable.
 pub fn read(store: &Path) -> BTreeMap<u64, String> {
     let text = std::fs::read(store.join(FILE)).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

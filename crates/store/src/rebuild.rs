@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::tree::{self, TableReader, Version};
+use crate::tree::{self, RecordVersion, TableReader};
 use crate::{Durability, Record, Store, StoreError, journal, names};
 
 /// Maximum number of records, and approximate number of bytes, that are written together.
 const BATCH_RECORDS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The space in which the engine stores the names of all others.
+/// The number of the keyspace in which the engine stores the names of all other keyspaces.
 pub const NAMES: u64 = 0;
 
 /// Copies every readable record from the store in `old` to a new one in `new`. Returns the numbers of the spaces that
@@ -21,7 +21,7 @@ pub fn rebuild(old: &Path, new: &Path) -> Result<Vec<u64>, StoreError> {
     let failed = |error: io::Error| StoreError::new(old, error.into());
     let store = Store::open_new(new)?;
     let mut names = names::read(old);
-    for record in MergedRecords::new(&folder(old, NAMES), Vec::new()).map_err(failed)? {
+    for record in MergedRecords::new(&space_folder(old, NAMES), Vec::new()).map_err(failed)? {
         let (key, name) = record.map_err(failed)?;
         let number = key.strip_prefix(b"n").and_then(|number| number.try_into().ok());
         if let (Some(number), Ok(name)) = (number, std::str::from_utf8(&name)) {
@@ -30,14 +30,14 @@ pub fn rebuild(old: &Path, new: &Path) -> Result<Vec<u64>, StoreError> {
     }
     let mut journal_versions = journal_versions(old).map_err(failed)?;
     let mut unnamed = Vec::new();
-    for number in spaces(old).map_err(failed)? {
+    for number in space_numbers(old).map_err(failed)? {
         let Some(name) = names.get(&number) else {
             unnamed.push(number);
             continue;
         };
         let space = store.space(name)?;
         let newest = journal_versions.remove(&number).unwrap_or_default();
-        let mut records = MergedRecords::new(&folder(old, number), newest).map_err(failed)?;
+        let mut records = MergedRecords::new(&space_folder(old, number), newest).map_err(failed)?;
         loop {
             let chunk = next_batch(&mut records).map_err(failed)?;
             if chunk.is_empty() {
@@ -53,12 +53,12 @@ pub fn rebuild(old: &Path, new: &Path) -> Result<Vec<u64>, StoreError> {
 }
 
 /// The folder of a space.
-pub fn folder(store: &Path, number: u64) -> PathBuf {
+pub fn space_folder(store: &Path, number: u64) -> PathBuf {
     store.join("keyspaces").join(number.to_string())
 }
 
-/// The numbers of all spaces that have a folder, except the one for the names.
-pub fn spaces(store: &Path) -> io::Result<Vec<u64>> {
+/// Returns the numbers of all keyspaces that have a folder, except the keyspace that stores the names.
+pub fn space_numbers(store: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for folder in fs::read_dir(store.join("keyspaces"))? {
         numbers.extend(folder?.file_name().to_str().and_then(|name| name.parse::<u64>().ok()));
@@ -69,7 +69,7 @@ pub fn spaces(store: &Path) -> io::Result<Vec<u64>> {
 }
 
 /// The journal files, oldest first.
-pub fn journals(store: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn journal_files(store: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for file in fs::read_dir(store)? {
         let path = file?.path();
@@ -86,10 +86,10 @@ pub fn journals(store: &Path) -> io::Result<Vec<PathBuf>> {
 type Changes = BTreeMap<Vec<u8>, (u64, Option<Vec<u8>>)>;
 
 /// The last change of each record in the journals, by space and in the order of the keys.
-fn journal_versions(store: &Path) -> io::Result<BTreeMap<u64, Vec<Version>>> {
+fn journal_versions(store: &Path) -> io::Result<BTreeMap<u64, Vec<RecordVersion>>> {
     let mut spaces: BTreeMap<u64, Changes> = BTreeMap::new();
     let mut sequence = None;
-    for file in journals(store)? {
+    for file in journal_files(store)? {
         journal::scan(&file, &mut sequence, |batch| {
             for change in batch.changes {
                 let space = spaces.entry(change.space).or_default();
@@ -98,7 +98,7 @@ fn journal_versions(store: &Path) -> io::Result<BTreeMap<u64, Vec<Version>>> {
         })?;
     }
     let versions = |records: Changes| {
-        let version = |(key, (sequence, value))| Version { key, sequence: Reverse(sequence), value };
+        let version = |(key, (sequence, value))| RecordVersion { key, sequence: Reverse(sequence), value };
         records.into_iter().map(version).collect()
     };
     Ok(spaces.into_iter().map(|(space, records)| (space, versions(records))).collect())
@@ -116,16 +116,16 @@ fn next_batch(records: &mut MergedRecords) -> io::Result<Vec<Record>> {
 
 /// Merges several sources, each in the order of its keys, into the current records of a space.
 struct MergedRecords {
-    sources: Vec<Box<dyn Iterator<Item = io::Result<Version>>>>,
+    sources: Vec<Box<dyn Iterator<Item = io::Result<RecordVersion>>>>,
     /// The next version of each source, with the number of the source.
-    heads: BinaryHeap<Reverse<(Version, usize)>>,
+    heads: BinaryHeap<Reverse<(RecordVersion, usize)>>,
     last_key: Option<Vec<u8>>,
 }
 
 impl MergedRecords {
     /// Merges the tables in a folder with the versions from the journals.
-    fn new(folder: &Path, journal_versions: Vec<Version>) -> io::Result<MergedRecords> {
-        let mut sources: Vec<Box<dyn Iterator<Item = io::Result<Version>>>> =
+    fn new(folder: &Path, journal_versions: Vec<RecordVersion>) -> io::Result<MergedRecords> {
+        let mut sources: Vec<Box<dyn Iterator<Item = io::Result<RecordVersion>>>> =
             vec![Box::new(journal_versions.into_iter().map(Ok))];
         for table in tree::check_files(folder)?.tables {
             match TableReader::open(&table) {

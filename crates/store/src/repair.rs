@@ -9,7 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::rebuild::{self, NAMES, folder, journals, spaces};
+use crate::rebuild::{self, NAMES, journal_files, space_folder, space_numbers};
 use crate::{StoreError, files, journal, names, tree};
 
 /// The file by which the engine recognises its own store, and its content.
@@ -23,7 +23,7 @@ const LATER_FORMATS: std::ops::RangeInclusive<u8> = 4..=6;
 pub enum CheckScope {
     /// All files.
     All,
-    /// Only the journal. It ends with a write that failed in this process, and the caller knows of that.
+    /// Check only the journal. It ends with a write that failed in this process, which the caller already knows.
     OwnJournal,
 }
 
@@ -32,7 +32,7 @@ pub enum CheckScope {
 pub struct Damage {
     /// The damaged files. Paths of the engine are relative to the store.
     pub files: Vec<PathBuf>,
-    /// The names of the spaces that may lack records; `None` if any may.
+    /// The names of the keyspaces that may have lost records; `None` if any keyspace may be affected.
     pub spaces: Option<Vec<String>>,
     /// Whether only the last write is incomplete, as after a power failure or a kill during the write.
     pub only_last_write: bool,
@@ -41,7 +41,7 @@ pub struct Damage {
 }
 
 /// The damage found so far, with the numbers of the spaces.
-struct Findings {
+struct DamageFindings {
     files: Vec<PathBuf>,
     spaces: Option<Vec<u64>>,
     only_last_write: bool,
@@ -49,7 +49,7 @@ struct Findings {
     is_backed_up: bool,
 }
 
-impl Findings {
+impl DamageFindings {
     fn add(&mut self, file: PathBuf, spaces: Option<Vec<u64>>) {
         self.files.push(file);
         self.spaces = self.spaces.take().zip(spaces).map(|(some, more)| [some, more].concat());
@@ -62,14 +62,14 @@ pub fn repair(path: &Path, scope: CheckScope) -> Result<Option<Damage>, StoreErr
     if is_of_later_format(path) || fs::read_dir(path).map_err(failed)?.next().is_none() {
         return Ok(None);
     }
-    let mut findings = Findings {
+    let mut findings = DamageFindings {
         files: Vec::new(),
         spaces: Some(Vec::new()),
         only_last_write: true,
         backup: new_backup_path(path),
         is_backed_up: true,
     };
-    // Read first, because a new store numbers its spaces differently.
+    // Read the names before the repair, because a rebuilt store numbers its keyspaces differently.
     let names = names::read(path);
     restore_fixed_files(path, &mut findings).map_err(failed)?;
     repair_journals(path, scope, &mut findings).map_err(failed)?;
@@ -128,16 +128,16 @@ fn is_of_later_format(store: &Path) -> bool {
     marker.split_last().is_some_and(|(format, magic)| magic == b"FJL" && LATER_FORMATS.contains(format))
 }
 
-/// Restores the files without records that the engine requires. They are missing if a power failure interrupted the
-/// first start.
-fn restore_fixed_files(store: &Path, findings: &mut Findings) -> io::Result<()> {
+/// Restores the lock file, the version marker and the `keyspaces` folder, which the engine requires. They are missing if a
+/// power failure interrupted the first start.
+fn restore_fixed_files(store: &Path, findings: &mut DamageFindings) -> io::Result<()> {
     fs::create_dir_all(store.join("keyspaces"))?;
     OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(store.join("lock"))?;
     let marker = store.join(MARKER);
     if fs::read(&marker).is_ok_and(|content| content == FORMAT) {
         return Ok(());
     }
-    if !spaces(store)?.is_empty() {
+    if !space_numbers(store)?.is_empty() {
         findings.only_last_write = false;
         findings.add(MARKER.into(), Some(Vec::new()));
     }
@@ -147,16 +147,16 @@ fn restore_fixed_files(store: &Path, findings: &mut Findings) -> io::Result<()> 
     files::sync_parent(&marker)
 }
 
-fn repair_journals(store: &Path, scope: CheckScope, findings: &mut Findings) -> io::Result<()> {
+fn repair_journals(store: &Path, scope: CheckScope, findings: &mut DamageFindings) -> io::Result<()> {
     let mut sequence = None;
-    let mut journals = journals(store)?;
+    let mut journals = journal_files(store)?;
     if journals.is_empty() {
         // Without a journal the engine would restart its sequence numbers, and treat new writes as older than existing
         // ones.
         let journal = store.join("0.jnl");
         fs::File::create_new(&journal)?.sync_all()?;
         files::sync_parent(&journal)?;
-        if !spaces(store)?.is_empty() {
+        if !space_numbers(store)?.is_empty() {
             findings.only_last_write = false;
             findings.add("0.jnl".into(), None);
         }
@@ -171,7 +171,7 @@ fn repair_journals(store: &Path, scope: CheckScope, findings: &mut Findings) -> 
             && scan.intact.last().is_none_or(|intact| intact.end == last.start);
         if !(is_last_write && scope == CheckScope::OwnJournal) {
             findings.only_last_write &= is_last_write;
-            findings.is_backed_up &= back_up(file, &scan, &findings.backup).is_ok();
+            findings.is_backed_up &= back_up_damaged_parts(file, &scan, &findings.backup).is_ok();
             findings.add(file.strip_prefix(store).unwrap_or(file).to_owned(), scan.spaces.clone());
         }
         journal::remove_damage(file, &scan)?;
@@ -180,7 +180,7 @@ fn repair_journals(store: &Path, scope: CheckScope, findings: &mut Findings) -> 
 }
 
 /// Copies the damaged parts of a journal to the backup, in files named by their position.
-pub fn back_up(journal: &Path, scan: &journal::JournalScan, backup: &Path) -> io::Result<()> {
+pub fn back_up_damaged_parts(journal: &Path, scan: &journal::JournalScan, backup: &Path) -> io::Result<()> {
     create_backup(backup)?;
     let name = journal.file_name().unwrap_or_default().to_string_lossy();
     for part in &scan.damaged {
@@ -192,17 +192,18 @@ pub fn back_up(journal: &Path, scan: &journal::JournalScan, backup: &Path) -> io
     Ok(())
 }
 
-/// The damaged files of each space that has any.
+/// Returns the damaged files, grouped by keyspace number.
 fn damaged_spaces(store: &Path) -> io::Result<Vec<(u64, Vec<PathBuf>)>> {
     let mut damaged = Vec::new();
-    let spaces = spaces(store)?;
+    let spaces = space_numbers(store)?;
     for number in [NAMES].into_iter().chain(spaces.iter().copied()) {
-        let folder = folder(store, number);
+        let folder = space_folder(store, number);
         let mut files = tree::check_files(&folder)?;
         // Without the names the engine would treat all spaces as deleted.
         if number == NAMES && files.tables.is_empty() && files.damaged.is_empty() {
             let has_tables = |number: &u64| {
-                tree::check_files(&self::folder(store, *number)).is_ok_and(|files| !files.tables.is_empty())
+                tree::check_files(&self::space_folder(store, *number))
+                    .is_ok_and(|files| !files.tables.is_empty())
             };
             if spaces.iter().any(has_tables) {
                 files.damaged.push(folder);
@@ -219,7 +220,7 @@ fn damaged_spaces(store: &Path) -> io::Result<Vec<(u64, Vec<PathBuf>)>> {
 fn replace_store(
     store: &Path,
     damaged: Vec<(u64, Vec<PathBuf>)>,
-    findings: &mut Findings,
+    findings: &mut DamageFindings,
 ) -> Result<(), StoreError> {
     let failed = |error: io::Error| StoreError::new(store, error.into());
     let new = replacement_path(store);

@@ -1,4 +1,4 @@
-//! The files of the journal of a replicated log (ADR 0033). Each byte has an address, which counts all bytes that were ever written.
+//! The journal files of the Raft log (ADR 0033). Each byte has an address: its offset among all bytes ever written.
 //!
 //! | name | contents |
 //! |---|---|
@@ -7,8 +7,9 @@
 //! | `checkpoint-a`, `checkpoint-b` | `checkpoint.rs` |
 //! | `spare-…`, `new-…` | obsolete and unfinished files |
 //!
-//! Each write ends with an end mark, which the next write replaces. A sync takes less than half the work if the file does not grow. So
-//! an obsolete segment is written over, with another salt, and a new one has zeros behind its end mark.
+//! Each write ends with an end mark, which the next write replaces. A sync takes less than half the work if the file does
+//! not grow. So an obsolete segment is reused, with a different checksum salt, and a new segment is padded with zeros after
+//! its end mark.
 
 mod catalog;
 mod checkpoint;
@@ -27,52 +28,53 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use catalog::Entry;
-pub use catalog::{Catalog, link};
+use catalog::JournalFile;
+pub use catalog::{Catalog, hard_link_journal};
 pub use checkpoint::NewCheckpoint;
 pub use record::HEADER_BYTES;
-use unsynced::Unsynced;
+use unsynced::UnsyncedRecords;
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 const PAGE_BYTES: usize = 4 << 10;
-/// Zeros that are written ahead of a write which has less than an eighth as many bytes.
+/// Number of zero bytes that are preallocated after a small write, which is one of less than an eighth of this size.
 const AHEAD_BYTES: usize = 256 << 10;
 
 pub struct Segments {
     pub catalog: Arc<Catalog>,
-    /// Of the file that gets the next write.
+    /// The checksum salt of the segment file that receives the next write.
     salt: u64,
-    /// The last file, unless it is complete. Each process begins a new one.
-    open: Option<Open>,
-    /// The records that are not synced, and the address behind the last one.
-    unsynced: Unsynced,
+    /// The active segment file; `None` once it is complete. Each process start begins a new segment.
+    open: Option<ActiveSegment>,
+    /// The records that are not synced yet. `end` is the address after the last record.
+    unsynced: UnsyncedRecords,
     pub end: u64,
-    /// Bytes of them that are written. Linux treats pages as written after a failed sync, so all are written again then.
+    /// Bytes of `unsynced` already written. A failed sync resets it, as Linux treats the lost pages as written.
     written: usize,
     has_new_names: bool,
-    /// A file is complete with so many bytes.
+    /// Size in bytes at which a segment file is complete.
     file_bytes: u64,
-    /// Something is unreadable or missing behind the last record that [`Segments::open`] has found.
+    /// Whether data is unreadable or missing after the last record that [`Segments::open`] found (a torn write).
     pub is_torn: bool,
 }
 
-struct Open {
+struct ActiveSegment {
     file: File,
-    /// It ends with the last record that is synced.
-    entry: Entry,
+    /// The catalog entry of the file. Its address range ends with the last synced record.
+    entry: JournalFile,
 }
 
 impl Segments {
-    /// `salt` is random. Nothing is created before the first write.
+    /// Opens the journal. `salt` must be random. No file is created before the first write.
     pub fn open(catalog: Arc<Catalog>, salt: u64) -> io::Result<Segments> {
         let (last, mut end, mut is_torn) = (catalog.files.lock().values().next_back().copied(), 0, false);
         if let Some(last) = last {
-            // The last process may have ended before its sync. If this fails and the power too, the next start finds the gap.
+            // The previous process may have ended before its sync. If this sync and then the power fail, the next start
+            // finds the gap.
             let _ = File::open(catalog.path(last))?.sync_data();
             let first = if last.salt.is_some() { last.start } else { last.end };
             (end, is_torn) = catalog.scan(first..last.end, |_, _| ())?;
         }
-        let (unsynced, has_new_names) = (Unsynced::default(), last.is_some());
+        let (unsynced, has_new_names) = (UnsyncedRecords::default(), last.is_some());
         Ok(Segments {
             catalog,
             salt,
@@ -86,25 +88,25 @@ impl Segments {
         })
     }
 
-    /// Adds a record to the next write. It comes in pieces, and is not empty. Only the first one of a process may leave a gap.
+    /// Adds a non-empty record, given in pieces, to the next write. Only a process's first record may leave an address gap.
     pub fn append(&mut self, address: u64, record: &[Bytes]) {
         let before = self.unsynced.bytes();
         self.unsynced.push(self.salt, address, record);
         self.end = address + (self.unsynced.bytes() - before) as u64;
     }
 
-    /// True if a sync should come before more records, which would make a file too large.
+    /// Returns whether the segment is full, so that the caller should sync before it appends more records.
     pub fn is_full(&self) -> bool {
         self.open.as_ref().map_or(self.unsynced.bytes() as u64, |open| self.end - open.entry.start)
             >= self.file_bytes
     }
 
-    /// Makes the files smaller on a small disk, as space returns only with whole files.
-    pub fn fit_into(&mut self, disk_bytes: u64) {
+    /// Reduces the segment size on a small disk, because space is reclaimed only by deleting whole files.
+    pub fn scale_to_disk_size(&mut self, disk_bytes: u64) {
         self.file_bytes = (disk_bytes / 32).clamp(AHEAD_BYTES as u64, SEGMENT_BYTES);
     }
 
-    /// Makes the records survive the end of the process. After an error it can be called again.
+    /// Writes the appended records, so that they survive a process crash. After an error it can be called again.
     pub fn write(&mut self) -> io::Result<()> {
         if self.written == self.unsynced.bytes() {
             return Ok(());
@@ -118,10 +120,12 @@ impl Segments {
         Ok(())
     }
 
-    /// `address`: of the first record that is not synced.
+    /// Writes the records that are not in the file yet. `address` is the address of the first unsynced record.
     fn write_unwritten(&mut self, address: u64) -> io::Result<()> {
         self.has_new_names |= self.open.is_none();
-        let create = || self.catalog.create(address, self.salt).map(|(file, entry)| Open { file, entry });
+        let create = || {
+            self.catalog.create_segment(address, self.salt).map(|(file, entry)| ActiveSegment { file, entry })
+        };
         let open = self.open.take().map_or_else(create, Ok)?;
         let (offset, open) = (address - open.entry.start, self.open.insert(open));
         for (at, piece) in self.unsynced.pieces(self.written) {
@@ -129,8 +133,8 @@ impl Segments {
         }
         let end = offset + self.unsynced.bytes() as u64;
         if end > open.entry.bytes && self.unsynced.bytes() - self.written < AHEAD_BYTES / 8 {
-            // A disk without space for the zeros may still have some for records.
-            // One large write would make one large page of the cache, all of which counts as dirty after each small record.
+            // Ignore errors: a disk without space for the zeros may still have space for records. Write page by page: one
+            // large write would create one large page-cache page, all of which is dirty after each small record.
             let mut pages = (end..end + AHEAD_BYTES as u64).step_by(PAGE_BYTES);
             let _ = pages.try_for_each(|at| open.file.write_all_at(&[0; PAGE_BYTES], at));
             open.entry.bytes = end + AHEAD_BYTES as u64;
@@ -139,7 +143,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Makes the records survive a power cut, and readable. After an error it can be called again.
+    /// Syncs the records, so that they survive a power cut and become readable. After an error it can be called again.
     pub fn sync(&mut self) -> io::Result<()> {
         self.write()?;
         if let Some(open) = &mut self.open {
@@ -150,7 +154,7 @@ impl Segments {
             self.unsynced.clear();
         }
         if self.has_new_names {
-            self.catalog.sync_names()?;
+            self.catalog.sync_directories()?;
             self.has_new_names = false;
         }
         if self.is_full() {
@@ -159,16 +163,16 @@ impl Segments {
         Ok(())
     }
 
-    /// Later records go into another file. All earlier ones have to be synced.
+    /// Closes the active segment, so that later records go into a new file. All earlier records must be synced.
     pub fn close(&mut self) {
         (self.open, self.salt) = (None, self.salt.wrapping_add(1));
     }
 
-    /// Removes all records and the checkpoint. The addresses go on.
+    /// Removes all records and the checkpoint. Addresses keep increasing and do not restart at zero.
     pub fn clear(&mut self) -> io::Result<()> {
         self.open.iter().for_each(|open| self.catalog.push(open.entry));
         self.close();
-        (self.unsynced, self.written) = (Unsynced::default(), 0);
+        (self.unsynced, self.written) = (UnsyncedRecords::default(), 0);
         self.catalog.clear()
     }
 }

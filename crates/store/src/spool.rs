@@ -28,9 +28,9 @@ const SEGMENT_BYTES_MAX: u64 = 1 << 20;
 
 pub struct Spool {
     directory: PathBuf,
-    /// The open directory, which is locked against a second user.
+    /// The open directory, which is locked so that no second buffer can use it.
     lock: File,
-    /// The limit for [`Spool::evict`]. A segment has about a sixteenth of it.
+    /// The size limit that [`Spool::evict`] enforces. One segment holds about a sixteenth of it.
     pub bytes_max: u64,
     segments: VecDeque<Segment>,
     salt: u64,
@@ -38,16 +38,16 @@ pub struct Spool {
     end: u64,
     /// This process has read all records below this number.
     cursor: u64,
-    /// Some process has read all records below this number, and has finished all but these.
+    /// This or an earlier process has read all records below this number, and has finished all except `unfinished`.
     read_to: u64,
     unfinished: BTreeSet<u64>,
     is_synced: bool,
-    /// Records that could not be read. The owner resets it.
+    /// Number of records that could not be read. The spool's owner resets this counter.
     pub damaged: u64,
 }
 
 impl Spool {
-    /// Opens or creates a directory. `salt` is random.
+    /// Opens or creates the spool in `directory`. `salt` seeds the checksums and must be random.
     pub fn open(directory: &Path, bytes_max: u64, salt: u64) -> io::Result<Spool> {
         create_directory(directory)?;
         let lock = File::open(directory)?;
@@ -80,7 +80,7 @@ impl Spool {
         })
     }
 
-    /// Adds a record, which comes in pieces and is not empty. It is readable at once, and stays in memory until it is written.
+    /// Appends a non-empty record, given in pieces. It is readable at once, and stays in memory until [`Spool::write`].
     pub fn append(&mut self, pieces: &[&[u8]]) {
         let open = self.segments.pop_back_if(|last| !last.is_sealed);
         let mut last = open.unwrap_or_else(|| Segment::new(&self.directory, self.end, self.salt));
@@ -90,7 +90,7 @@ impl Spool {
         self.segments.push_back(last);
     }
 
-    /// Makes the records survive the end of the process. After an error it can be called again.
+    /// Writes the appended records, so that they survive a process crash. After an error it can be called again.
     pub fn write(&mut self) -> io::Result<()> {
         let written = self.segments.iter_mut().try_for_each(Segment::write);
         if written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
@@ -104,7 +104,7 @@ impl Spool {
         if self.is_synced {
             return Ok(());
         }
-        // A step may succeed although an earlier one has failed.
+        // Run all steps, because one may succeed even if an earlier step has failed.
         let steps = [
             self.remove_finished(),
             self.write(),
@@ -116,7 +116,7 @@ impl Spool {
         steps.into_iter().collect()
     }
 
-    /// Calls `take` with the next unfinished records and their numbers, until it breaks.
+    /// Calls `take` with the next unfinished records and their numbers, until `take` returns `Break`.
     pub fn read(&mut self, mut take: impl FnMut(u64, &[u8]) -> ControlFlow<()>) -> io::Result<()> {
         let first = self.segments.partition_point(|segment| segment.numbers.end <= self.cursor);
         for index in first..self.segments.len() {
@@ -151,7 +151,7 @@ impl Spool {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Counts the unfinished records from the cursor up to a number as damaged.
+    /// Moves the cursor to record number `to`, and counts the unfinished records that it skips as damaged.
     fn skip_damage(&mut self, to: u64) {
         if to > self.cursor {
             self.damaged += self.unfinished.extract_if(self.cursor..to, |_| true).count() as u64;
@@ -160,7 +160,7 @@ impl Spool {
         }
     }
 
-    /// Forgets a record that was read. It may come again after a restart, until the next sync.
+    /// Marks a record as finished. Until the next sync, a restart may deliver the record again.
     pub fn finish(&mut self, number: u64) {
         self.is_synced &= !self.unfinished.remove(&number);
     }
@@ -216,13 +216,13 @@ impl Spool {
         Ok(())
     }
 
-    /// All records below this number are finished or evicted.
-    pub fn first(&self) -> u64 {
+    /// Returns the number of the oldest stored record. All records below it are finished or evicted.
+    pub fn first_record_number(&self) -> u64 {
         self.segments.front().map_or(self.end, |segment| segment.numbers.start)
     }
 
-    /// The number of records that [`Spool::read`] has yet to give.
-    pub fn unread(&self) -> u64 {
+    /// Returns the number of records that [`Spool::read`] has not returned yet.
+    pub fn unread_count(&self) -> u64 {
         let new =
             |segment: &Segment| segment.numbers.end.saturating_sub(segment.numbers.start.max(self.read_to));
         self.unfinished.range(self.cursor..).count() as u64 + self.segments.iter().map(new).sum::<u64>()
@@ -249,7 +249,7 @@ impl Spool {
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        // A child process has a copy of the descriptor between its fork and its exec, which would keep the lock.
+        // Unlock explicitly: between fork and exec a child process has a copy of the descriptor, which would keep the lock.
         let _ = self.lock.unlock();
     }
 }
@@ -258,7 +258,7 @@ fn create_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// `None` if the file is missing or damaged. All records that are left count as unfinished then.
+/// Reads the position file. Returns `None` if it is missing or damaged; all remaining records then count as unfinished.
 fn read_position(directory: &Path) -> io::Result<Option<(u64, BTreeSet<u64>)>> {
     let bytes = match fs::read(directory.join(POSITION)) {
         Err(error) if is_damage(&error) => return Ok(None),

@@ -1,4 +1,4 @@
-//! The files in which the engine stores one space: checks them for damage, and reads the records of damaged ones.
+//! The files in which the engine stores one keyspace: checks them for damage, and reads the records of damaged files.
 //!
 //! `current` names the manifest `vN` and holds its checksum. The manifest lists the tables with their checksums. A
 //! table is a sequence of blocks of records in the order of their keys, each with a checksum. The format is that of
@@ -21,40 +21,40 @@ const BLOCK: [u8; 4] = *b"LSM\x03";
 
 /// One version of a record. Of the versions of a key, the one with the greatest sequence number is current.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version {
+pub struct RecordVersion {
     pub key: Vec<u8>,
     pub sequence: std::cmp::Reverse<u64>,
     /// `None` if the key was removed.
     pub value: Option<Vec<u8>>,
 }
 
-/// The current tables of a space, and those of its files that are damaged or missing.
+/// The current table files of a keyspace, and its damaged or missing files.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Files {
+pub struct SpaceFiles {
     pub tables: Vec<PathBuf>,
     pub damaged: Vec<PathBuf>,
 }
 
 /// Checks the files of a space.
-pub fn check_files(folder: &Path) -> io::Result<Files> {
+pub fn check_files(folder: &Path) -> io::Result<SpaceFiles> {
     let present = present_tables(folder)?;
-    // Without a manifest any table may be a current one.
-    let without = |damaged: PathBuf, tables| Files { tables, damaged: vec![damaged] };
+    // Without a manifest, any existing table file may be current.
+    let without = |damaged: PathBuf, tables| SpaceFiles { tables, damaged: vec![damaged] };
     let current = folder.join("current");
-    let Some((manifest, checksum)) = or_damaged(read_current(&current))?.flatten() else {
-        // An interrupted creation of a space leaves neither tables nor this file.
+    let Some((manifest, checksum)) = none_if_damaged(read_current(&current))?.flatten() else {
+        // An interrupted creation of a keyspace leaves neither tables nor the file `current`.
         let is_new = present.is_empty() && !current.exists();
-        return Ok(if is_new { Files::default() } else { without(current, present) });
+        return Ok(if is_new { SpaceFiles::default() } else { without(current, present) });
     };
     let manifest = folder.join(format!("v{manifest}"));
-    if or_damaged(files::checksum(&manifest))? != Some(checksum) {
+    if none_if_damaged(files::checksum(&manifest))? != Some(checksum) {
         return Ok(without(manifest, present));
     }
     let Some(listed) = listed_tables(&manifest)? else { return Ok(without(manifest, present)) };
-    let mut files = Files::default();
+    let mut files = SpaceFiles::default();
     for (number, checksum) in listed {
         let table = folder.join("tables").join(number.to_string());
-        if or_damaged(files::checksum(&table))? != Some(checksum) {
+        if none_if_damaged(files::checksum(&table))? != Some(checksum) {
             files.damaged.push(table.clone());
         }
         files.tables.push(table);
@@ -63,7 +63,7 @@ pub fn check_files(folder: &Path) -> io::Result<Files> {
 }
 
 /// Returns `None` if the error indicates a damaged file.
-fn or_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+fn none_if_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     match read {
         Ok(read) => Ok(Some(read)),
         Err(error) if is_damage(&error) => Ok(None),
@@ -125,7 +125,7 @@ fn parse_tables(mut bytes: &[u8]) -> Option<Vec<(u64, u128)>> {
 pub struct TableReader {
     input: BufReader<LenientFile>,
     at: u64,
-    block: VecDeque<Version>,
+    block: VecDeque<RecordVersion>,
     last_key: Option<Vec<u8>>,
 }
 
@@ -153,21 +153,21 @@ impl TableReader {
 
     fn take_records(&mut self, block: Block) {
         let bytes = block.data.clone();
-        let records: VecDeque<Version> = DataBlock::new(block)
+        let records: VecDeque<RecordVersion> = DataBlock::new(block)
             .iter()
             .map(|record| {
                 let part = |range: &lsm_tree::table::util::SliceIndexes| &bytes[range.0..range.1];
                 let shared = record.prefix.as_ref().map(part).unwrap_or_default();
                 let value = record.value.as_ref().map(part).unwrap_or_default();
-                Version {
+                RecordVersion {
                     key: [shared, part(&record.key)].concat(),
                     sequence: std::cmp::Reverse(record.seqno),
                     value: (record.value_type == ValueType::Value).then(|| value.to_vec()),
                 }
             })
             .collect();
-        // A client can write the bytes of a block into a value. In a damaged block they would be found here, but out of
-        // order.
+        // A client can put the bytes of a block into a value. The search through a damaged block would find this forged
+        // block, but its keys would be out of order, so check the order.
         let (Some(first), Some(last)) = (records.front(), records.back()) else { return };
         if self.last_key.as_ref().is_none_or(|before| *before <= first.key) {
             self.last_key = Some(last.key.clone());
@@ -201,7 +201,7 @@ impl TableReader {
 }
 
 impl Iterator for TableReader {
-    type Item = io::Result<Version>;
+    type Item = io::Result<RecordVersion>;
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.block.is_empty() {

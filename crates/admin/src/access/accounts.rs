@@ -4,30 +4,30 @@ use std::sync::Arc;
 
 use auth::passwords::{self, quick_hash};
 use auth::{Account, AccountKind, Role};
-use config::foreign_file::{self, Expected};
-use config::{FirstAccount, Management, Secret, text_file};
+use config::foreign_file::{self, ExpectedFormat};
+use config::{InitialAccount, Management, Secret, text_file};
 use node::Node;
 use parking_lot::RwLock;
 use serde_json::json;
 
 use super::records;
 use crate::http::sessions::{Digest, digest};
-use crate::rest::refusal::{Refusal, Result, blocking};
+use crate::rest::refusal::{Refusal, Result, run_blocking};
 
 /// The accounts, which are the same on all nodes of the cluster.
 pub struct Accounts {
     node: Arc<Node>,
-    first_accounts: RwLock<FirstAccounts>,
+    first_accounts: RwLock<DefaultAccounts>,
 }
 
 impl Accounts {
     pub fn new(node: Arc<Node>) -> Accounts {
-        Accounts { first_accounts: RwLock::new(FirstAccounts::new(&node.settings().management)), node }
+        Accounts { first_accounts: RwLock::new(DefaultAccounts::new(&node.settings().management)), node }
     }
 
-    /// Replaces the accounts of the configuration.
+    /// Replaces the default accounts that the configuration defines.
     pub fn configure(&self, settings: &Management) {
-        *self.first_accounts.write() = FirstAccounts::new(settings);
+        *self.first_accounts.write() = DefaultAccounts::new(settings);
     }
 
     /// The accounts of a kind, sorted by name.
@@ -35,17 +35,17 @@ impl Accounts {
         let lists = self.node.shared.access_control.lists();
         let mut all: Vec<_> =
             lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
-        let first = self.first_accounts.read().of(kind).clone();
+        let first = self.first_accounts.read().for_kind(kind).clone();
         if !all.iter().any(|(name, _)| *name == first.0) {
             all.push(first);
         }
         all
     }
 
-    /// The account of that name. The account from the configuration counts as long as no other has its name.
+    /// Finds an account by name. The default account from the configuration is used unless a stored account has its name.
     pub fn find(&self, kind: AccountKind, name: &str) -> Option<Account> {
         let known = self.node.shared.access_control.lists().account(kind, name).cloned();
-        let first = self.first_accounts.read().of(kind).clone();
+        let first = self.first_accounts.read().for_kind(kind).clone();
         known.or_else(|| (first.0 == name).then_some(first.1))
     }
 
@@ -55,7 +55,8 @@ impl Accounts {
             .await
     }
 
-    /// Replaces a hash that EMQ X 4.4 has made by a better one of the same password. An account of the configuration keeps its hash.
+    /// Replaces a password hash of EMQ X 4.4 with a stronger hash of the same password. An account of the configuration
+    /// keeps its hash.
     pub async fn renew_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
         let stored = || {
             self.node
@@ -70,7 +71,7 @@ impl Accounts {
             return;
         }
         let password = password.to_owned();
-        let renewed = blocking(move || passwords::hash(password.as_bytes())).await;
+        let renewed = run_blocking(move || passwords::hash(password.as_bytes())).await;
         // The password may have changed meanwhile.
         if let (Ok(Some(hash)), Some(account)) = (renewed, stored())
             && let Err(why) = self.write(kind, name, Some(Account { hash, ..account })).await
@@ -79,32 +80,32 @@ impl Accounts {
         }
     }
 
-    /// The secret of new applications that name none.
-    pub fn application_secret(&self) -> Option<String> {
+    /// The default secret for new applications that are created without one.
+    pub fn default_application_secret(&self) -> Option<String> {
         self.first_accounts.read().application_secret.as_ref().map(|secret| secret.reveal().to_owned())
     }
 
-    /// Binds the key of a session to the present password of a user. All nodes compute the same digest.
-    pub fn session_proof(&self, key: &str, name: &str) -> Option<Digest> {
+    /// A digest that binds the key of a dashboard session to the user's current password. All nodes compute the same digest.
+    pub fn session_digest(&self, key: &str, name: &str) -> Option<Digest> {
         let lists = self.node.shared.access_control.lists();
-        let FirstAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
+        let DefaultAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
         match lists.account(AccountKind::User, name) {
             Some(account) => Some(digest(&[key, name, &account.hash])),
-            // The hash of this account has another salt on each node.
+            // The default user's hash has a different salt on each node, so the password itself is used.
             None => (first == name).then(|| digest(&[key, name, user_password.reveal()])),
         }
     }
 
     /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
     /// invalid line is only reported.
-    pub async fn create_configured(&self) {
+    pub async fn create_bootstrap_apps(&self) {
         let settings = self.node.settings();
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
-        // A password file of Mosquitto has the same form, and its hashes would become secrets of administrators.
+        // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
         let read = text_file::read(file, None).map_err(|error| error.to_string());
-        let text = match read
-            .and_then(|text| foreign_file::explain(text.as_bytes(), Expected::Accounts).map_or(Ok(text), Err))
-        {
+        let text = match read.and_then(|text| {
+            foreign_file::explain(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
+        }) {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");
@@ -113,7 +114,7 @@ impl Accounts {
         };
         for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
             let created = match text.trim().split_once(':') {
-                Some((id, secret)) if valid_name(id).is_ok() && !secret.is_empty() => {
+                Some((id, secret)) if validate_account_name(id).is_ok() && !secret.is_empty() => {
                     self.create_configured_application(id, secret).await
                 }
                 _ => Err(Refusal::bad_parameter("it is not id:secret")),
@@ -130,13 +131,13 @@ impl Accounts {
         let kind = AccountKind::Application;
         let known = self.node.shared.access_control.lists().account(kind, id).cloned();
         let (before, secret) = (known.clone(), secret.to_owned());
-        let hash = blocking(move || {
+        let hash = run_blocking(move || {
             let is_same = |known: &Account| passwords::verify(&known.hash, secret.as_bytes());
             before.filter(is_same).map(|known| known.hash).or_else(|| passwords::hash(secret.as_bytes()))
         });
         let account = Account {
             hash: hash.await?.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))?,
-            // Somebody may have restricted it since.
+            // Keep the role of an existing application, because an operator may have restricted it since.
             role: known.as_ref().map_or(Role::Administrator, |known| known.role),
             name: NAME.to_owned(),
             description: "Bootstrapped From File".to_owned(),
@@ -150,18 +151,18 @@ impl Accounts {
     }
 }
 
-/// The accounts of the configuration, by name.
-struct FirstAccounts {
+/// The default application and the default dashboard user from the configuration, each with its name.
+struct DefaultAccounts {
     application: (String, Account),
     user: (String, Account),
     user_password: Secret,
-    /// Secret of new applications that name none.
+    /// The default secret for new applications that are created without one.
     application_secret: Option<Secret>,
 }
 
-impl FirstAccounts {
-    fn new(settings: &Management) -> FirstAccounts {
-        let account = |FirstAccount { name, password }: &FirstAccount, title: &str, description: &str| {
+impl DefaultAccounts {
+    fn new(settings: &Management) -> DefaultAccounts {
+        let account = |InitialAccount { name, password }: &InitialAccount, title: &str, description: &str| {
             let account = Account {
                 hash: quick_hash(password.reveal()),
                 role: Role::Administrator,
@@ -172,7 +173,7 @@ impl FirstAccounts {
             };
             (name.clone(), account)
         };
-        FirstAccounts {
+        DefaultAccounts {
             application: account(&settings.first_application, "Default", "Application user"),
             user: account(&settings.first_user, "", "administrator"),
             user_password: settings.first_user.password.clone(),
@@ -180,7 +181,7 @@ impl FirstAccounts {
         }
     }
 
-    fn of(&self, kind: AccountKind) -> &(String, Account) {
+    fn for_kind(&self, kind: AccountKind) -> &(String, Account) {
         match kind {
             AccountKind::Application => &self.application,
             AccountKind::User => &self.user,
@@ -188,13 +189,13 @@ impl FirstAccounts {
     }
 }
 
-/// Returns the name if an account may have it.
-pub fn valid_name(name: &str) -> Result<&str> {
+/// Returns the name if it is valid for an account.
+pub fn validate_account_name(name: &str) -> Result<&str> {
     let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     match () {
-        () if name.len() > 256 => Err(Refusal::classic("0 < Length =< 256")),
+        () if name.len() > 256 => Err(Refusal::emqx4_message("0 < Length =< 256")),
         () if starts_well && name.chars().all(is_legal) => Ok(name),
-        () => Err(Refusal::classic("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
+        () => Err(Refusal::emqx4_message("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
     }
 }

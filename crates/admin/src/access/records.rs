@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::rest::refusal::{Code, Refusal, Result};
 
-/// Time limit for the disk.
+/// Time limit for a write to reach this node's disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes records in the whole cluster, and removes those without a value. Returns once they are on this node's disk.

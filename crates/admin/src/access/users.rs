@@ -11,7 +11,7 @@ use serde_json::json;
 use super::records;
 use crate::rest::refusal::{Refusal, Result};
 
-/// The secret of a user, as a request states it.
+/// The secret of a user, as it is given in a request.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Secret {
     Password(String),
@@ -41,21 +41,21 @@ pub async fn write(node: &Node, kind: Kind, name: &str, secret: Secret) -> Resul
 /// Creates the record of a user. `None` if the secret is too long or has an invalid format.
 async fn hash_secret(node: &Node, secret: Secret) -> Option<User> {
     let settings = node.settings();
-    let (legacy, new) = (LegacyHash::of(&settings), UserHash::of(&settings));
+    let (legacy, new) = (LegacyHash::from_settings(&settings), UserHash::from_settings(&settings));
     // Hashing is slow by design, so another thread does it.
     let hashed = tokio::task::spawn_blocking(move || {
         Some(match secret {
             Secret::Password(password) => (new.hash(&password)?, None),
-            Secret::Scram(password) => (new.hash(&password)?, Some(ScramKeys::of(&password)?)),
-            Secret::Exported(hash) => (passwords::legacy_hash(legacy, &hash)?, None),
+            Secret::Scram(password) => (new.hash(&password)?, Some(ScramKeys::from_password(&password)?)),
+            Secret::Exported(hash) => (passwords::import_legacy_hash(legacy, &hash)?, None),
         })
     });
     let (hash, scram) = hashed.await.ok().flatten()?;
     Some(User { hash, scram, created_at: Clock::epoch().0 })
 }
 
-/// Creates the users of the configuration that do not exist yet. If the cluster has a user of that name, which this node may
-/// not know yet, that user remains.
+/// Creates the users of the configuration that do not exist yet. If the cluster already has a user of the same name, even
+/// one that this node does not know yet, the cluster's user is kept.
 pub async fn create_configured(node: &Node) {
     for BuiltInUser { is_client, name, password } in &node.settings().access.users {
         let kind = if *is_client { Kind::ClientId } else { Kind::Username };

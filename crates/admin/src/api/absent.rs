@@ -1,4 +1,4 @@
-//! Ends a selection of the sessions whose clients are away.
+//! Deletes the offline sessions that match a filter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, qu
 use crate::state::Admin;
 
 const EXAMPLES_MAX: usize = 10;
-/// Time limit of one node, and of the Raft log for one step.
+/// Time limits for the work on one node, and for the Raft log to apply one batch of deletions.
 const NODE_LIMIT: Duration = Duration::from_secs(100);
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(5);
@@ -27,7 +27,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "EndAbsent" EndAbsent(filter: ClientFilter, dry_run: bool) -> Ended = |admin| end_local(&admin.node, filter, dry_run).await;
+    "EndAbsent" EndAbsent(filter: ClientFilter, dry_run: bool) -> Ended = |admin| end_absent_on_this_node(&admin.node, filter, dry_run).await;
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -61,16 +61,16 @@ impl Ended {
 async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     check_selection(&request)?;
     let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
-    let query = EndAbsent(ClientFilter::of(&request)?.unwrap_or_default(), dry_run);
+    let query = EndAbsent(ClientFilter::from_request(&request)?.unwrap_or_default(), dry_run);
     let mut all = Ended { dry_run, ..Ended::default() };
     for (_, outcome) in query::try_all(admin, request.scope(), NODE_LIMIT, query).await? {
         outcome.into_iter().for_each(|ended| all.add(ended));
     }
-    all.unfinished.extend(silent::noted());
+    all.unfinished.extend(silent::recorded_nodes());
     Answer::data(&all)
 }
 
-/// A mistake must not select more sessions than the caller has meant.
+/// Refuses requests with a likely mistake, which could select more sessions than the caller has meant.
 fn check_selection(request: &Request) -> Result<()> {
     request.check_filters(&FILTERS)?;
     let refuse = |text: String| Err(Refusal::bad_parameter(text));
@@ -94,10 +94,10 @@ fn check_selection(request: &Request) -> Result<()> {
     }
 }
 
-async fn end_local(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
+async fn end_absent_on_this_node(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     let (filter, mut all) = (Arc::new(filter), Ended::default());
     for shard in &node.shards {
-        if end_in_shard(shard, &filter, dry_run, &mut all).await.is_none() {
+        if end_absent_in_shard(shard, &filter, dry_run, &mut all).await.is_none() {
             all.unfinished.push(node.name.clone());
             break;
         }
@@ -109,8 +109,9 @@ async fn end_local(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     all
 }
 
-/// The shard does other work between two steps. `None` if the node stops, or the Raft log does not take a step.
-async fn end_in_shard(
+/// Deletes a shard's matching offline sessions in batches. Returns `None` if the node stops, or a batch times out in the
+/// Raft log.
+async fn end_absent_in_shard(
     shard: &ShardHandle,
     filter: &Arc<ClientFilter>,
     dry_run: bool,
@@ -121,7 +122,7 @@ async fn end_in_shard(
         let filter = filter.clone();
         let step = shard.query(move |view| {
             let mut found = BTreeMap::<Arc<str>, _>::new();
-            let next = view.visit(from, |client| {
+            let next = view.visit_clients(from, |client| {
                 if !client.connected && filter.matches(client) {
                     found.insert(
                         client.identity.client_id.into(),
@@ -136,7 +137,7 @@ async fn end_in_shard(
         let mut ids: Vec<_> = found.keys().cloned().collect();
         if !dry_run && !ids.is_empty() {
             ids = shard.ask(|reply| ClientCommand::EndAbsent { ids, reply }).await.ok()?;
-            timeout(STEP_LIMIT, are_gone(shard, ids.clone())).await.ok()??;
+            timeout(STEP_LIMIT, wait_until_removed(shard, ids.clone())).await.ok()??;
         }
         for id in ids {
             let (messages, bytes) = found[&id];
@@ -152,8 +153,8 @@ async fn end_in_shard(
     Some(())
 }
 
-/// Waits until the Raft log has ended the replicated ones of these sessions. A client may also return meanwhile.
-async fn are_gone(shard: &ShardHandle, mut ids: Vec<Arc<str>>) -> Option<()> {
+/// Waits until the Raft log has removed each of these sessions that is replicated, or its client has reconnected.
+async fn wait_until_removed(shard: &ShardHandle, mut ids: Vec<Arc<str>>) -> Option<()> {
     loop {
         let left = shard.query(move |view| {
             ids.retain(|id| view.replica.is_some_and(|replica| replica.index_entry(id).is_some()));

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::access::accounts::valid_name;
-use crate::rest::refusal::blocking;
+use crate::access::accounts::validate_account_name;
+use crate::rest::refusal::run_blocking;
 use crate::rest::schema::OrNothing;
 use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
@@ -95,18 +95,18 @@ struct PasswordJson {
     new_pwd: String,
 }
 
-/// 4.4 accepts any value, and only the boolean `true` admits the application.
+/// Deserializes `status`. EMQ X 4.4 accepts any value, and only the boolean `true` enables the application.
 fn truth<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<bool>, D::Error> {
     Ok(Some(Value::deserialize(deserializer)? == Value::Bool(true)))
 }
 
-/// 4.4 stores this word for a text that a request lacks.
+/// Replaces a missing text with `undefined`, which EMQ X 4.4 stores for a field that a request lacks.
 fn or_undefined(text: Option<String>) -> String {
     text.unwrap_or_else(|| "undefined".to_owned())
 }
 
-fn end(expired: &Value) -> Result<Option<u64>> {
-    lenient::application_end(expired)
+fn parse_expiry(expired: &Value) -> Result<Option<u64>> {
+    lenient::application_expiry(expired)
         .ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
 }
 
@@ -125,19 +125,19 @@ async fn application(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
     let json: ApplicationJson = request.body()?;
-    let id = valid_name(json.app_id.as_deref().unwrap_or_default())?.to_owned();
+    let id = validate_account_name(json.app_id.as_deref().unwrap_or_default())?.to_owned();
     if admin.accounts.list(AccountKind::Application).iter().any(|(name, _)| *name == id) {
-        return Err(Refusal::classic("already_existed"));
+        return Err(Refusal::emqx4_message("already_existed"));
     }
     let given = json.secret.filter(|secret| !secret.is_empty());
-    let secret = given.or_else(|| admin.accounts.application_secret()).unwrap_or_else(random_secret);
+    let secret = given.or_else(|| admin.accounts.default_application_secret()).unwrap_or_else(random_secret);
     let account = Account {
-        hash: hash(&secret).await?,
+        hash: hash_password(&secret).await?,
         role: json.role.unwrap_or(Role::Administrator),
         name: or_undefined(json.name),
         description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(true),
-        expires_at: end(&json.expired)?,
+        expires_at: parse_expiry(&json.expired)?,
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::data(&NewSecret { secret })
@@ -146,11 +146,11 @@ async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
 async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
     let (id, json) = (request.path_part("appid"), request.body::<ApplicationJson>()?);
     let Some(before) = admin.accounts.find(AccountKind::Application, &id) else {
-        return Err(Refusal::classic("not_found"));
+        return Err(Refusal::emqx4_message("not_found"));
     };
     let hash = match &json.secret {
         Some(secret) if secret.is_empty() => return Err(Refusal::bad_parameter("the secret is empty")),
-        Some(secret) => hash(secret).await?,
+        Some(secret) => hash_password(secret).await?,
         None => before.hash,
     };
     let account = Account {
@@ -159,7 +159,7 @@ async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
         name: or_undefined(json.name),
         description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(false),
-        expires_at: end(&json.expired)?,
+        expires_at: parse_expiry(&json.expired)?,
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::ok()
@@ -179,15 +179,15 @@ async fn users(admin: &Admin, _: Request) -> Result<Answer> {
 async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
     let json: UserJson = request.body()?;
     let (Some(name), Some(password)) = (json.username, json.password) else {
-        return Err(Refusal::classic("Username or password undefined"));
+        return Err(Refusal::emqx4_message("Username or password undefined"));
     };
-    let name = valid_name(&name)?;
-    valid_password(&password)?;
+    let name = validate_account_name(&name)?;
+    validate_password(&password)?;
     if admin.accounts.list(AccountKind::User).iter().any(|(known, _)| known == name) {
-        return Err(Refusal::classic("Username Already Exist"));
+        return Err(Refusal::emqx4_message("Username Already Exist"));
     }
     let account = Account {
-        hash: hash(&password).await?,
+        hash: hash_password(&password).await?,
         role: json.role.unwrap_or(Role::Administrator),
         name: String::new(),
         description: json.tags,
@@ -201,7 +201,7 @@ async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
 async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<UserJson>()?);
     let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
-        return Err(Refusal::classic("Username Not Found"));
+        return Err(Refusal::emqx4_message("Username Not Found"));
     };
     let account = Account { description: json.tags, role: json.role.unwrap_or(before.role), ..before };
     admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
@@ -210,11 +210,11 @@ async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("username");
-    if name == "admin" && request.is_classic() {
-        return Err(Refusal::classic("Cannot delete admin"));
+    if name == "admin" && request.needs_emqx4_format() {
+        return Err(Refusal::emqx4_message("Cannot delete admin"));
     }
     if !admin.accounts.list(AccountKind::User).iter().any(|(known, _)| *known == name) {
-        return Err(Refusal::classic("Username Not Found"));
+        return Err(Refusal::emqx4_message("Username Not Found"));
     }
     admin.accounts.write(AccountKind::User, &name, None).await?;
     Answer::ok()
@@ -223,24 +223,24 @@ async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
 async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<PasswordJson>()?);
     let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
-        return Err(Refusal::classic("Username Not Found"));
+        return Err(Refusal::emqx4_message("Username Not Found"));
     };
     // The owner of the node, who uses the Unix socket, need not know the old password.
-    if request.is_classic() {
+    if request.needs_emqx4_format() {
         let (hash, old) = (before.hash.clone(), json.old_pwd.unwrap_or_default());
-        if !blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
-            return Err(Refusal::classic("Username/Password error"));
+        if !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
+            return Err(Refusal::emqx4_message("Username/Password error"));
         }
     }
-    valid_password(&json.new_pwd)?;
-    let account = Account { hash: hash(&json.new_pwd).await?, ..before };
+    validate_password(&json.new_pwd)?;
+    let account = Account { hash: hash_password(&json.new_pwd).await?, ..before };
     admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
     Answer::ok()
 }
 
-async fn hash(secret: &str) -> Result<String> {
+async fn hash_password(secret: &str) -> Result<String> {
     let secret = secret.to_owned();
-    let hash = blocking(move || passwords::hash(secret.as_bytes())).await?;
+    let hash = run_blocking(move || passwords::hash(secret.as_bytes())).await?;
     hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
 }
 
@@ -250,18 +250,18 @@ fn random_secret() -> String {
     platform::random::bytes::<32>().into_iter().map(letter).collect()
 }
 
-fn valid_password(password: &str) -> Result<()> {
+fn validate_password(password: &str) -> Result<()> {
     let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
     let kinds =
         has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
     if !(8..=64).contains(&password.len()) {
-        return Err(Refusal::classic("The password length: 8-64"));
+        return Err(Refusal::emqx4_message("The password length: 8-64"));
     }
     if !password.is_ascii() {
-        return Err(Refusal::classic("only ascii characters are allowed in the password"));
+        return Err(Refusal::emqx4_message("only ascii characters are allowed in the password"));
     }
     if kinds < 2 {
-        return Err(Refusal::classic(
+        return Err(Refusal::emqx4_message(
             "The password must contain at least two different kind of characters from groups of letters, numbers, and special characters",
         ));
     }

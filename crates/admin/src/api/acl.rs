@@ -1,6 +1,6 @@
 //! The ACL rules of `emqx_ctl acl`, and the cache of their decisions.
 
-use auth::{AclEntry, Action, Kind, Restriction, is_name};
+use auth::{AclEntry, Action, Kind, Restriction, is_valid_name};
 use broker::access::{CachedAnswer, Verdict};
 use node::Node;
 use node::shard::message::ClientCommand;
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::access::records;
-use crate::rest::client_index::{Chosen, Items, select_clients};
-use crate::rest::paging::Part;
+use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
+use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -19,7 +19,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Default of `_limit` for a `_page` of the rules of one kind of holder, as in 4.4. Without both the answer has all rules.
+/// Default `_limit` if a request for one kind of ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
 const CLASSIC_LIMIT: usize = 50;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -82,8 +82,8 @@ impl AclRule {
         }
     }
 
-    /// Kind and name of the client id or user that has the rule. The name of everybody is empty.
-    pub fn holder(&self) -> (Kind, &str) {
+    /// Returns the kind and the name of the client id or user that the rule applies to. A rule for all has an empty name.
+    pub fn subject(&self) -> (Kind, &str) {
         match (&self.clientid, &self.username) {
             (Some(id), _) => (Kind::ClientId, id),
             (None, Some(name)) => (Kind::Username, name),
@@ -134,7 +134,7 @@ impl GrantedRule {
         GrantedRule { fields, result }
     }
 
-    /// The refusal of a single rule in 4.4: an Erlang map.
+    /// Converts the result for a single rule into the error answer of EMQ X 4.4, which is an Erlang map.
     fn into_refusal(mut self) -> Refusal {
         self.fields.insert("result".to_owned(), self.result.into());
         self.fields.sort_keys();
@@ -145,23 +145,23 @@ impl GrantedRule {
             Some(_) => format!("{name} => <<{value}>>"),
             None => format!("{name} => {value}"),
         };
-        Refusal::classic(format!(
+        Refusal::emqx4_message(format!(
             "{{add,#{{{}}}}}",
             self.fields.iter().map(pair).collect::<Vec<_>>().join(",")
         ))
     }
 }
 
-/// A name that is `null` does not mean everybody: it is an unset variable of a script.
+/// True if the rule has no name field. A `null` name does not mean all clients: it comes from an unset script variable.
 fn is_for_all(item: &Value) -> bool {
     item.get("clientid").is_none() && item.get("username").is_none()
 }
 
-/// Returns the first invalid part of a rule by its name in 4.4, with a sentence.
+/// Returns the first invalid field of an ACL rule: its name in EMQ X 4.4, and an error message.
 fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
     let text = |name: &str| item[name].as_str().unwrap_or_default();
-    let has_holder = is_for_all(item) || is_name(text("clientid")) || is_name(text("username"));
-    // A misspelt `username` or `clientid` must not give the rule to everybody.
+    let has_holder = is_for_all(item) || is_valid_name(text("clientid")) || is_valid_name(text("username"));
+    // A misspelt `username` or `clientid` field must not make the rule apply to all clients.
     let is_misspelt =
         |name: &String| ["user", "client", "login", "who"].iter().any(|it| name.to_lowercase().contains(it));
     let means_one = is_for_all(item) && item.as_object().is_some_and(|fields| fields.keys().any(is_misspelt));
@@ -175,7 +175,7 @@ fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
     checks.into_iter().find(|(is_valid, ..)| !is_valid).map(|(_, field, sentence)| (field, sentence))
 }
 
-fn parse_holder(word: &str) -> Result<Kind> {
+fn parse_subject_kind(word: &str) -> Result<Kind> {
     match word {
         "clientid" => Ok(Kind::ClientId),
         "username" => Ok(Kind::Username),
@@ -185,12 +185,15 @@ fn parse_holder(word: &str) -> Result<Kind> {
 }
 
 async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
-    let kind = request.optional_path_part("kind").map(|word| parse_holder(&word)).transpose()?;
+    let kind = request.optional_path_part("kind").map(|word| parse_subject_kind(&word)).transpose()?;
     let name = request.optional_path_part("name");
-    let is_list_of_4_4 = request.is_classic() && kind.is_some() && name.is_none();
+    let is_list_of_4_4 = request.needs_emqx4_format() && kind.is_some() && name.is_none();
     let is_paged = request.has_paging();
-    let mut page =
-        if is_list_of_4_4 && is_paged { request.page_of(CLASSIC_LIMIT)? } else { request.page()? };
+    let mut page = if is_list_of_4_4 && is_paged {
+        request.page_with_default_limit(CLASSIC_LIMIT)?
+    } else {
+        request.page()?
+    };
     let node = &admin.node;
     let lists = node.shared.access_control.lists();
     let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
@@ -200,22 +203,22 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     if !is_paged {
         page.limit = page.limit.max(all.len());
     }
-    let all = all.into_iter().map(|(kind, name, rule)| listed(AclRule::new(kind, name, rule)));
+    let all = all.into_iter().map(|(kind, name, rule)| to_listed_rule(AclRule::new(kind, name, rule)));
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
-    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.of(all);
+    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.cut_from(all);
     drop(lists);
     if is_filtered {
-        listing.items.retain(|rule| is_wanted(&json!(rule), &request));
-        listing = page.of(listing.items.into_iter());
+        listing.items.retain(|rule| matches_filters(&json!(rule), &request));
+        listing = page.cut_from(listing.items.into_iter());
     }
     Answer::list(&listing, page)
 }
 
-/// Fields that select rules, and parts of names.
+/// Query parameters that filter the rules. The `_like_` parameters match a substring of a name.
 const FILTERS: [&str; 7] =
     ["clientid", "username", "topic", "action", "access", "_like_clientid", "_like_username"];
 
-fn is_wanted(rule: &Value, request: &Request) -> bool {
+fn matches_filters(rule: &Value, request: &Request) -> bool {
     FILTERS.iter().all(|filter| {
         let Some(wanted) = request.query(filter) else { return true };
         match filter.strip_prefix("_like_") {
@@ -225,37 +228,39 @@ fn is_wanted(rule: &Value, request: &Request) -> bool {
     })
 }
 
-fn listed(rule: AclRule) -> ListedRule {
-    let all = (rule.holder().0 == Kind::All).then_some("$all");
+fn to_listed_rule(rule: AclRule) -> ListedRule {
+    let all = (rule.subject().0 == Kind::All).then_some("$all");
     ListedRule { rule, all }
 }
 
 async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(items) = request.items()? else {
         let item: Value = request.body()?;
-        let outcome = grant_one(&admin.node, &item).await;
+        let outcome = add_one_rule(&admin.node, &item).await;
         let granted = GrantedRule::new(&item, &outcome);
         return match outcome {
-            Ok(()) if request.is_classic() => Answer::data(&granted),
+            Ok(()) if request.needs_emqx4_format() => Answer::data(&granted),
             Ok(()) => Answer::ok(),
-            Err(_) if request.is_classic() && invalid_field(&item).is_some() => Err(granted.into_refusal()),
+            Err(_) if request.needs_emqx4_format() && invalid_field(&item).is_some() => {
+                Err(granted.into_refusal())
+            }
             Err(refusal) => Err(refusal),
         };
     };
     let mut results = Vec::new();
     for item in items {
-        results.push(GrantedRule::new(&item, &grant_one(&admin.node, &item).await));
+        results.push(GrantedRule::new(&item, &add_one_rule(&admin.node, &item).await));
     }
-    // As in 4.4, the last one comes first.
+    // As in EMQ X 4.4, the results are in the reverse order of the request.
     results.reverse();
     Answer::data(&results)
 }
 
-async fn grant_one(node: &Node, item: &Value) -> Result<()> {
+async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     if let Some((_, sentence)) = invalid_field(item) {
         return Err(Refusal::bad_parameter(sentence));
     }
-    let rule: AclRule = request::item(item.clone())?;
+    let rule: AclRule = request::parse_item(item.clone())?;
     if rule.clientid.is_some() && rule.username.is_some() {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }
@@ -266,12 +271,12 @@ async fn grant_one(node: &Node, item: &Value) -> Result<()> {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
     let allow = rule.access == "allow";
-    let (kind, name) = rule.holder();
-    // The newest rule decides. So this one must be newer than the others, even if the clock of another node is ahead.
+    let (kind, name) = rule.subject();
+    // The newest rule decides. So the added rule must be newer than the others, even if another node's clock is ahead.
     let newest =
         node.shared.access_control.lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
-    let records = rule.action.each().iter().map(|action| {
+    let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
         let record = AclEntry { topic, action: *action, allow, only, created_at };
         (record.key(kind, name), Some(json!(record)))
@@ -280,7 +285,7 @@ async fn grant_one(node: &Node, item: &Value) -> Result<()> {
 }
 
 async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
-    let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_holder(&word))?;
+    let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_subject_kind(&word))?;
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let key = |rule: &AclEntry| (rule.key(kind, &name), None);
     let matches = |rule: &&AclEntry| rule.topic == topic;
@@ -307,8 +312,9 @@ async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
     let id = clientid.to_owned();
-    let answers = node.home(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
-    let Some(answers) = answers else { return is_listed(node, clientid).await.then(Vec::new) };
+    let answers =
+        node.home_shard(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
+    let Some(answers) = answers else { return is_client_listed(node, clientid).await.then(Vec::new) };
     let now = Clock::epoch().0;
     let decision = |answer: CachedAnswer| CachedDecision {
         access: if answer.operation.is_publish() { "publish" } else { "subscribe" }.to_owned(),
@@ -326,12 +332,15 @@ async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
             node.ask_all(command).await;
             true
         }
-        Some(id) => node.ask_home(id, command).await.unwrap_or(false) || is_listed(node, id).await,
+        Some(id) => node.ask_home(id, command).await.unwrap_or(false) || is_client_listed(node, id).await,
     }
 }
 
-/// True also for an absent client with a replicated session. No shard has it, and its cache is empty.
-async fn is_listed(node: &Node, clientid: &str) -> bool {
-    let first = Part { skip: 0, limit: 1, bytes: usize::MAX };
-    select_clients(node, Chosen::ClientId(clientid.to_owned()), Items::Clients, first).await.count > 0
+/// True if this node lists the client. That includes an offline client with a replicated session, which no shard has.
+async fn is_client_listed(node: &Node, clientid: &str) -> bool {
+    let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
+    select_clients(node, ClientSelector::ClientId(clientid.to_owned()), ListItemKind::Clients, first)
+        .await
+        .count
+        > 0
 }

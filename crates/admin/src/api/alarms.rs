@@ -16,25 +16,25 @@ use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/alarms" alarms, "Lists the alarms of all running nodes; on the Unix socket the active ones of this node." -> Vec<NodeAlarms>;
-    GET "/api/v4/alarms/activated" list(Which::Active), "Lists the active alarms of all running nodes." -> Vec<NodeAlarms>;
-    GET "/api/v4/alarms/deactivated" list(Which::Past), "Lists the past alarms of all running nodes, the latest first." -> Vec<NodeAlarms>;
-    GET "/api/v4/nodes/{node}/alarms" list(Which::All), "Lists the alarms of one node, first the active ones." -> Vec<AlarmJson>;
-    GET "/api/v4/nodes/{node}/alarms/activated" list(Which::Active), "Lists the active alarms of one node." -> Vec<AlarmJson>;
-    GET "/api/v4/nodes/{node}/alarms/deactivated" list(Which::Past), "Lists the past alarms of one node, the latest first." -> Vec<AlarmJson>;
+    GET "/api/v4/alarms/activated" list(AlarmFilter::Active), "Lists the active alarms of all running nodes." -> Vec<NodeAlarms>;
+    GET "/api/v4/alarms/deactivated" list(AlarmFilter::Past), "Lists the past alarms of all running nodes, the latest first." -> Vec<NodeAlarms>;
+    GET "/api/v4/nodes/{node}/alarms" list(AlarmFilter::All), "Lists the alarms of one node, first the active ones." -> Vec<AlarmJson>;
+    GET "/api/v4/nodes/{node}/alarms/activated" list(AlarmFilter::Active), "Lists the active alarms of one node." -> Vec<AlarmJson>;
+    GET "/api/v4/nodes/{node}/alarms/deactivated" list(AlarmFilter::Past), "Lists the past alarms of one node, the latest first." -> Vec<AlarmJson>;
     POST "/api/v4/alarms/deactivated" deactivate, "Deactivates an alarm. Fields: name, node (this one if it is missing)." (DeactivateBody) -> Done;
     DELETE "/api/v4/alarms/deactivated" clear_past, "Deletes the past alarms of all running nodes." -> Done;
     DELETE "/api/v4/nodes/{node}/alarms/deactivated" clear_past, "Deletes the past alarms of one node." -> Done;
 };
 
 query_table! {
-    "Alarms" ListAlarms(which: Which) -> Vec<AlarmJson> = |admin| local_alarms(&admin.node, which).await;
+    "Alarms" ListAlarms(which: AlarmFilter) -> Vec<AlarmJson> = |admin| local_alarms(&admin.node, which).await;
     "DeactivateAlarm" Deactivate(name: String) -> bool = |admin| admin.node.control.ask(|reply| AlarmCommand::Deactivate { name, reply }).await == Ok(true);
     "ClearPastAlarms" ClearPast -> bool = |admin| { admin.node.control.tell(AlarmCommand::ClearPast); true };
 }
 
-/// A choice of alarms.
+/// Selects the alarms to list: active, past or all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Which {
+pub enum AlarmFilter {
     Active,
     Past,
     All,
@@ -73,22 +73,24 @@ struct DeactivateBody {
 }
 
 async fn alarms(admin: &Admin, request: Request) -> Result<Answer> {
-    if request.is_classic() {
-        return list(admin, Which::All, request).await;
+    if request.needs_emqx4_format() {
+        return list(admin, AlarmFilter::All, request).await;
     }
-    let alarms = local_alarms(&admin.node, Which::Active).await;
+    let alarms = local_alarms(&admin.node, AlarmFilter::Active).await;
     Answer::data(&[NodeAlarms { node: admin.node.name.clone(), alarms, error: None }])
 }
 
-async fn list(admin: &Admin, which: Which, request: Request) -> Result<Answer> {
+async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Answer> {
     if request.scope() != Scope::Cluster {
-        return Answer::data(&query::one(admin, request.scope(), ListAlarms(which)).await?);
+        return Answer::data(&query::ask_one(admin, request.scope(), ListAlarms(which)).await?);
     }
     let all = query::try_all(admin, Scope::Cluster, query::TIMEOUT, ListAlarms(which)).await?;
     let rows = all.into_iter().map(|(node, reply)| {
-        // The ports have the word of 4.4, whatever the cause is.
-        let error =
-            reply.as_ref().err().map(|cause| if request.is_classic() { "nodedown" } else { cause.word() });
+        // On the HTTP ports the error is always `nodedown`, as in EMQ X 4.4.
+        let error = reply
+            .as_ref()
+            .err()
+            .map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.word() });
         NodeAlarms { node, alarms: reply.unwrap_or_default(), error: error.map(str::to_owned) }
     });
     Answer::data(&rows.collect::<Vec<_>>())
@@ -97,23 +99,26 @@ async fn list(admin: &Admin, which: Which, request: Request) -> Result<Answer> {
 async fn deactivate(admin: &Admin, request: Request) -> Result<Answer> {
     let DeactivateBody { name, node } = request.body()?;
     let unknown = Refusal::new(Code::Unnumbered, "not_found", format!("there is no alarm {name}"));
-    Answer::ok_if(query::one(admin, request.node_named(node.as_deref()), Deactivate(name)).await?, unknown)
+    Answer::ok_if(
+        query::ask_one(admin, request.scope_of_node(node.as_deref()), Deactivate(name)).await?,
+        unknown,
+    )
 }
 
 async fn clear_past(admin: &Admin, request: Request) -> Result<Answer> {
-    query::all(admin, request.scope(), ClearPast).await?;
+    query::ask_scope(admin, request.scope(), ClearPast).await?;
     Answer::ok()
 }
 
-/// The alarms of this node. As many as fit into an answer to another node, the latest first.
-async fn local_alarms(node: &Node, which: Which) -> Vec<AlarmJson> {
+/// Returns the alarms of this node, the latest first, as many as fit into a reply to another node.
+async fn local_alarms(node: &Node, which: AlarmFilter) -> Vec<AlarmJson> {
     let mut all = Vec::new();
-    if which != Which::Past {
+    if which != AlarmFilter::Past {
         all.extend(node.control.ask(AlarmCommand::Active).await.unwrap_or_default());
-        // Alarms about single clients must not push the problems out of the answer.
-        all.sort_by_key(|alarm: &Alarm| node::alarms::problems::row_of(&alarm.name).is_none());
+        // Alarms that affect health come first, so that alarms about single clients cannot push them out of the reply.
+        all.sort_by_key(|alarm: &Alarm| node::alarms::problems::problem_kind_of(&alarm.name).is_none());
     }
-    if which != Which::Active {
+    if which != AlarmFilter::Active {
         all.extend(node.control.ask(AlarmCommand::Past).await.unwrap_or_default());
     }
     let now = Clock::epoch().0 * 1000;

@@ -1,4 +1,4 @@
-//! The audit: the changes that operators have requested, with their results. It has no secrets and no payloads.
+//! The audit log: the changes that operators have requested, with their results. It has no secrets and no payloads.
 
 use axum::body::{Body, to_bytes};
 use axum::http::Method;
@@ -7,7 +7,7 @@ use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::audit::change::{Change, Details, text};
+use crate::audit::change::{Change, Details, sanitize_text};
 use crate::rest::query::{self, REPLY_BYTES_MAX};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, endpoint_table, query_table};
 use crate::state::Admin;
@@ -20,19 +20,19 @@ query_table! {
     "Changes" ListChanges -> Vec<Change> = |admin| local_changes(admin);
 }
 
-/// The sender of a request.
+/// The account and the address that a request comes from.
 pub(crate) struct Author {
     pub account: String,
     pub from: String,
 }
 
-/// True if the request is to change something. Published messages do not count: programs send many of them.
+/// True if the request changes something. Publish requests are not audited, because programs send many of them.
 pub(crate) fn is_change(method: &Method, path: &str) -> bool {
     let changes = [Method::POST, Method::PUT, Method::DELETE, Method::PATCH].contains(method);
     changes && !path.starts_with("/api/v4/mqtt/publish")
 }
 
-/// Writes a request and its result to the audit. Returns the answer.
+/// Writes a request and its result to the audit log. Returns the answer unchanged.
 pub(crate) async fn record(
     admin: &Admin,
     author: Author,
@@ -41,22 +41,23 @@ pub(crate) async fn record(
     answer: Response,
 ) -> Response {
     #[derive(Deserialize)]
-    struct Coded {
+    struct AnswerCode {
         code: Value,
     }
     let (mut parts, body) = answer.into_parts();
-    // The answers of this API are complete in memory, so this waits for nothing.
+    // The answers of this API are complete in memory, so reading the body does not wait.
     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
-    let code = serde_json::from_slice::<Coded>(&body).ok().and_then(|coded| coded.code.as_u64());
+    let code = serde_json::from_slice::<AnswerCode>(&body).ok().and_then(|coded| coded.code.as_u64());
     let is_of_settings = path.starts_with("/api/v4/settings") || path.ends_with("/settings/reload");
-    let of_settings = is_of_settings.then(|| Details::of_settings(&serde_json::from_slice(&body).ok()?));
+    let of_settings =
+        is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
     let change = Change {
         at: Clock::epoch().0,
         node: admin.node.name.clone(),
-        account: text(&author.account),
-        from: text(&author.from),
+        account: sanitize_text(&author.account),
+        from: sanitize_text(&author.from),
         method: method.to_string(),
-        path: text(path),
+        path: sanitize_text(path),
         status: parts.status.as_u16(),
         code: code.and_then(|code| u16::try_from(code).ok()),
         details: of_settings.flatten().or(parts.extensions.remove()),
@@ -67,12 +68,12 @@ pub(crate) async fn record(
 
 async fn changes(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let mut all: Vec<_> = query::cluster(admin, ListChanges).await?.into_iter().flatten().collect();
+    let mut all: Vec<_> = query::ask_cluster(admin, ListChanges).await?.into_iter().flatten().collect();
     all.sort_by_key(|change| std::cmp::Reverse(change.at));
-    Answer::list(&page.of(all.into_iter()), page)
+    Answer::list(&page.cut_from(all.into_iter()), page)
 }
 
-/// The latest changes that were requested from this node, the newest first.
+/// Returns the latest audit entries of this node, the newest first.
 fn local_changes(admin: &Admin) -> Vec<Change> {
     let mut bytes = 0;
     let fits = |change: &Change| {

@@ -1,7 +1,7 @@
-//! The sources of authentication and ACL that are in force: their order, state and latency.
+//! The active sources of authentication and authorization (ACL): their order, state and latency.
 
 use auth::{SourceState, SourceStatus};
-use config::{Anonymous, HOOK_SOURCE, Verdict, Zone};
+use config::{AnonymousPolicy, HOOK_SOURCE, Verdict, Zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ struct ZoneSources {
 }
 
 async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadBackEnds).await?;
+    let all = query::ask_scope(admin, request.scope(), ReadBackEnds).await?;
     Answer::of_cluster(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
 }
 
@@ -59,10 +59,10 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
         authentication: if zone.bypass_auth_plugins {
             Vec::new()
         } else {
-            asked(&zone.auth_sources, &authentication)
+            sources_used_by_zone(&zone.auth_sources, &authentication)
         },
-        allows_anonymous: zone.allow_anonymous == Anonymous::Allow,
-        acl: if zone.enable_acl { asked(&zone.acl_sources, &acl) } else { Vec::new() },
+        allows_anonymous: zone.allow_anonymous == AnonymousPolicy::Allow,
+        acl: if zone.enable_acl { sources_used_by_zone(&zone.acl_sources, &acl) } else { Vec::new() },
         allows_unmatched: !zone.enable_acl || zone.acl_nomatch == Verdict::Allow,
     };
     let used =
@@ -71,8 +71,8 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
     NodeBackEnds { node: admin.node.name.clone(), authentication, acl, zones }
 }
 
-/// A zone that names no sources asks all.
-fn asked(named: &[String], all: &[SourceStatus]) -> Vec<String> {
+/// Returns the names of the sources that a zone uses: those that it names, or all if it names none.
+fn sources_used_by_zone(named: &[String], all: &[SourceStatus]) -> Vec<String> {
     if named.is_empty() {
         return all.iter().map(|source| source.name.clone()).collect();
     }

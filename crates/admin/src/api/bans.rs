@@ -39,7 +39,7 @@ pub struct Banned {
 fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
     match Kind::parse(word) {
         Some(kind) if kind != Kind::All => Ok(kind),
-        _ if request.is_classic() => {
+        _ if request.needs_emqx4_format() => {
             Err(Refusal::bad_parameter("value of 'as' must be one of: ['clientid', 'username', 'peerhost']"))
         }
         _ => Err(Refusal::bad_parameter(format!("{word} is none of clientid, username, peerhost"))),
@@ -57,7 +57,7 @@ async fn bans(admin: &Admin, request: Request) -> Result<Answer> {
         at: Some(ban.at),
         until: ban.until,
     };
-    let listing = page.of(lists.bans(now_secs()).into_iter().map(banned));
+    let listing = page.cut_from(lists.bans(now_secs()).into_iter().map(banned));
     drop(lists);
     Answer::list(&listing, page)
 }
@@ -66,7 +66,7 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     let mut fields: Map<String, Value> = request.body()?;
     let (Some(kind), Some(_)) = (fields.get("as"), fields.get("who")) else {
         let message = "missing mandatory params: ['who', 'as']";
-        let word = if request.is_classic() { message } else { "missing_parameter" };
+        let word = if request.needs_emqx4_format() { message } else { "missing_parameter" };
         return Err(Refusal::new(Code::MissingParameter, word, message));
     };
     let kind = parse_kind(kind.as_str().unwrap_or_default(), &request)?;
@@ -75,14 +75,14 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         *time = lenient::optional_time(time).ok_or_else(unreadable)?.into();
     }
     let names_end = fields.contains_key("until");
-    let mut ban: Banned = request::item(fields.into())?;
+    let mut ban: Banned = request::parse_item(fields.into())?;
     let who = valid_name(&ban.who)?;
     if kind == Kind::PeerHost && who.parse::<std::net::IpAddr>().is_err() {
         return Err(Refusal::bad_parameter(format!("{who} is no address")));
     }
-    // Without an end a ban takes five minutes on the ports, as in 4.4.
+    // On the HTTP ports a ban without `until` lasts five minutes, as in EMQ X 4.4.
     let now = now_secs();
-    if request.is_classic() && !names_end {
+    if request.needs_emqx4_format() && !names_end {
         ban.until = Some(now + 300);
     }
     let record = Ban {
@@ -92,7 +92,7 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         until: ban.until,
     };
     records::write(&admin.node, vec![(Ban::key(kind, who), Some(json!(record)))]).await?;
-    if request.is_classic() { Answer::data(&ban) } else { Answer::ok() }
+    if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 
 async fn unban(admin: &Admin, request: Request) -> Result<Answer> {

@@ -1,9 +1,9 @@
-//! The bridges of the plugin `emqx_bridge_mqtt`. Each node has its own.
+//! The bridges of the plugin `emqx_bridge_mqtt`. Each node runs its own bridges.
 
 use std::time::Duration;
 
-use integration::bridge::{BridgeStatus, BridgeSubscription, Change, ChangeError};
-use integration::sinks::mqtt::echoes::Claim;
+use integration::bridge::{BridgeChange, BridgeStatus, BridgeSubscription, ChangeError};
+use integration::sinks::mqtt::echoes::EchoClaim;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -12,27 +12,27 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// A change may wait for the other broker.
+/// Time limit for a change of a bridge, which may have to wait for the remote broker.
 const CHANGE_LIMIT: Duration = Duration::from_secs(25);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/bridges" list, "Lists the bridges of all running nodes, with their backlogs and errors." -> Vec<BridgeStatus>;
     GET "/api/v4/nodes/{node}/bridges" list, "Lists the bridges of a node." -> Vec<BridgeStatus>;
     GET "/api/v4/nodes/{node}/bridges/{name}" show, "Returns one bridge of a node." -> BridgeStatus;
-    PUT "/api/v4/nodes/{node}/bridges/{name}/start" change(Change::Start), "Starts a bridge. If it cannot connect, the answer says why, and it keeps trying." -> Done;
-    PUT "/api/v4/nodes/{node}/bridges/{name}/stop" change(Change::Stop), "Disconnects a bridge. It still queues messages." -> Done;
+    PUT "/api/v4/nodes/{node}/bridges/{name}/start" change(BridgeChange::Start), "Starts a bridge. If it cannot connect, the answer says why, and it keeps trying." -> Done;
+    PUT "/api/v4/nodes/{node}/bridges/{name}/stop" change(BridgeChange::Stop), "Disconnects a bridge. It still queues messages." -> Done;
     POST "/api/v4/nodes/{node}/bridges/{name}/forwards" add_forward, "Forwards one more filter, until the plugin is reloaded." (BridgeForward) -> Done;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/forwards/{topic}" delete(Change::DeleteForward), "Ends the forwarding of a filter." -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/forwards/{topic}" delete(BridgeChange::DeleteForward), "Ends the forwarding of a filter." -> Done;
     POST "/api/v4/nodes/{node}/bridges/{name}/subscriptions" add_subscription, "Subscribes at the other broker, until the plugin is reloaded." (BridgeSubscription) -> Done;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/subscriptions/{topic}" delete(Change::DeleteSubscription), "Unsubscribes at the other broker." -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/subscriptions/{topic}" delete(BridgeChange::DeleteSubscription), "Unsubscribes at the other broker." -> Done;
 };
 
 query_table! {
     "Bridges" ListBridges -> Vec<BridgeStatus> = |admin| admin.integration.bridges.list().await;
-    "ChangeBridge" ChangeBridge(name: String, change: Change) -> std::result::Result<bool, ChangeError> =
-        |admin| admin.integration.bridges.change(&name, change).await;
+    "ChangeBridge" ChangeBridge(name: String, change: BridgeChange) -> std::result::Result<bool, ChangeError> =
+        |admin| admin.integration.bridges.apply_change(&name, change).await;
     /// The bridges of other nodes send this query.
-    "BridgeEchoes" ClaimEchoes(claim: Claim) -> Option<Vec<bool>> = |_| claim.answer();
+    "BridgeEchoes" ClaimEchoes(claim: EchoClaim) -> Option<Vec<bool>> = |_| claim.answer();
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -42,16 +42,17 @@ struct BridgeForward {
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let nodes = query::all(admin, request.scope(), ListBridges).await?;
+    let nodes = query::ask_scope(admin, request.scope(), ListBridges).await?;
     Answer::data(&nodes.into_iter().flat_map(|(_, bridges)| bridges).collect::<Vec<_>>())
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&find(admin, &request).await?)
+    Answer::data(&find_bridge(admin, &request).await?)
 }
 
-pub(super) async fn find(admin: &Admin, request: &Request) -> Result<BridgeStatus> {
-    let (name, all) = (request.path_part("name"), query::one(admin, request.one_node(), ListBridges).await?);
+pub(super) async fn find_bridge(admin: &Admin, request: &Request) -> Result<BridgeStatus> {
+    let (name, all) =
+        (request.path_part("name"), query::ask_one(admin, request.single_node_scope(), ListBridges).await?);
     all.into_iter().find(|bridge| bridge.name == name).ok_or_else(|| not_found(&name))
 }
 
@@ -60,21 +61,22 @@ fn not_found(name: &str) -> Refusal {
 }
 
 async fn add_forward(admin: &Admin, request: Request) -> Result<Answer> {
-    change(admin, Change::AddForward(request.body::<BridgeForward>()?.topic), request).await
+    change(admin, BridgeChange::AddForward(request.body::<BridgeForward>()?.topic), request).await
 }
 
 async fn add_subscription(admin: &Admin, request: Request) -> Result<Answer> {
-    change(admin, Change::AddSubscription(request.body()?), request).await
+    change(admin, BridgeChange::AddSubscription(request.body()?), request).await
 }
 
-async fn delete(admin: &Admin, of_topic: fn(String) -> Change, request: Request) -> Result<Answer> {
+async fn delete(admin: &Admin, of_topic: fn(String) -> BridgeChange, request: Request) -> Result<Answer> {
     change(admin, of_topic(request.path_part("topic")), request).await
 }
 
-async fn change(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
+async fn change(admin: &Admin, change: BridgeChange, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
     let mut outcomes =
-        query::try_all(admin, request.one_node(), CHANGE_LIMIT, ChangeBridge(name.clone(), change)).await?;
+        query::try_all(admin, request.single_node_scope(), CHANGE_LIMIT, ChangeBridge(name.clone(), change))
+            .await?;
     let (node, outcome) = outcomes.pop().ok_or_else(Refusal::stopping)?;
     match outcome.map_err(|_| Refusal::node_down(&node))? {
         Ok(is_new) => Answer::ok_if(

@@ -1,10 +1,10 @@
-//! The buffers of actions, the web hook, bridges and hook servers, by the names that their alarms and metrics have.
+//! The buffers of actions, the web hook, bridges and hook servers. A buffer has the same name as in alarms and metrics.
 
 use integration::delivery::QueueMetrics;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::paging::{self, Part, Slice};
+use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
@@ -16,8 +16,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Buffers" List(part: Part) -> Slice<NodeBuffer> = |admin| local_part(admin, part);
-    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local(admin).find(|it| it.name == name);
+    "Buffers" List(part: ListRange) -> ListSlice<NodeBuffer> = |admin| local_buffers_slice(admin, part);
+    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local_buffers(admin).find(|it| it.name == name);
 }
 
 /// A buffer on one node.
@@ -35,20 +35,21 @@ pub struct NodeBuffer {
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::list(&paging::collect(admin, Scope::Cluster, page, List).await?, page)
+    Answer::list(&paging::collect_page(admin, Scope::Cluster, page, List).await?, page)
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&find(admin, &request.path_part("name")).await?)
+    Answer::data(&find_buffer(admin, &request.path_part("name")).await?)
 }
 
-/// Refuses a name that no running node has.
-pub(super) async fn find(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
-    let found: Vec<_> = query::cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
+/// Returns the named buffer of each running node that has it. Fails if no running node has it.
+pub(super) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
+    let found: Vec<_> =
+        query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
     if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
 }
 
-fn local(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
+fn local_buffers(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
     let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
     queues.into_iter().map(move |(name, metrics)| NodeBuffer {
         node: admin.node.name.clone(),
@@ -58,9 +59,9 @@ fn local(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
     })
 }
 
-fn local_part(admin: &Admin, part: Part) -> Slice<NodeBuffer> {
-    let mut all: Vec<_> = local(admin).collect();
+fn local_buffers_slice(admin: &Admin, part: ListRange) -> ListSlice<NodeBuffer> {
+    let mut all: Vec<_> = local_buffers(admin).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     let count = all.len();
-    Slice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
+    ListSlice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
 }

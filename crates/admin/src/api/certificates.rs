@@ -1,4 +1,4 @@
-//! The certificates that a node shows to clients, operators and other nodes.
+//! The TLS certificates that a node presents to clients, operators and other nodes.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ query_table! {
 }
 
 async fn certificates(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&query::one(admin, request.one_node(), ListCertificates).await?)
+    Answer::data(&query::ask_one(admin, request.single_node_scope(), ListCertificates).await?)
 }
 
 /// The certificates of this node: those of its listeners, of its HTTP ports, and for connections between nodes.
@@ -28,7 +28,7 @@ fn local_certificates(admin: &Admin) -> Vec<Certificate> {
     all
 }
 
-/// Raises alarms about certificates that expire soon, for as long as it is polled.
+/// Raises alarms about certificates that expire soon. Runs until the future is dropped.
 pub async fn watch_expiry(admin: Arc<Admin>) {
     observe::alarms::certificates::watch(admin.node.control.clone(), || local_certificates(&admin)).await;
 }

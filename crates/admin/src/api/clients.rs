@@ -15,19 +15,19 @@ use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::client_index::{Chosen, Items, STEP, select_clients};
-use crate::rest::paging::{self, Part, Slice};
+use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
+use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table, silent,
 };
 use crate::state::Admin;
 use filter::{ClientFilter, FILTERS, TEXT_VERSION};
-use order::{DEPTH_MAX, Order, Rank, local_ranks};
+use order::{DEPTH_MAX, SortKey, SortOrder, local_sort_keys};
 
-/// The word of 4.4 for a text that a client does not have.
+/// The placeholder of EMQ X 4.4 for a missing user name, mount point or zone.
 const NONE: &str = "undefined";
-/// Limit for the client ids in one query. A single id may be longer.
+/// Maximum total length of the client ids in one query, in bytes. A single id may be longer.
 const ID_BYTES_MAX: usize = 16 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -43,10 +43,10 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     /// The clients of one client id, of one user name, or all.
-    "Clients" ListClients(id: Option<String>, username: Option<String>, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_name(id, username), part).await;
-    "Matching" FilterClients(filter: ClientFilter, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_filter(filter), part).await;
-    "RankClients" RankClients(filter: ClientFilter, order: Order, part: Part) -> Slice<Rank> = |admin| local_ranks(&admin.node, filter, order, part).await;
-    "ClientsById" ClientsById(ids: Vec<String>, part: Part) -> Slice<Client> = |admin| local_clients_by_id(&admin.node, ids, part).await;
+    "Clients" ListClients(id: Option<String>, username: Option<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_id_or_username(id, username), part).await;
+    "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_filter(filter), part).await;
+    "RankClients" RankClients(filter: ClientFilter, order: SortOrder, part: ListRange) -> ListSlice<SortKey> = |admin| local_sort_keys(&admin.node, filter, order, part).await;
+    "ClientsById" ClientsById(ids: Vec<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients_by_id(&admin.node, ids, part).await;
     "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ClientCommand::Kick { client: id.clone(), reply }).await;
 }
 
@@ -153,14 +153,17 @@ pub struct ClientCounts {
 async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     let (scope, page) = (request.scope(), request.page()?);
     let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
-    let filter = if id.is_none() && username.is_none() { ClientFilter::of(&request)? } else { None };
-    let mut listing = match (&filter, Order::of(&request)?) {
-        (_, Some(order)) => sorted(admin, scope, page, filter.clone().unwrap_or_default(), order).await?,
+    let filter =
+        if id.is_none() && username.is_none() { ClientFilter::from_request(&request)? } else { None };
+    let mut listing = match (&filter, SortOrder::from_request(&request)?) {
+        (_, Some(order)) => {
+            collect_sorted_page(admin, scope, page, filter.clone().unwrap_or_default(), order).await?
+        }
         (Some(filter), None) => {
-            paging::collect(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
+            paging::collect_page(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
         }
         (None, None) => {
-            paging::collect(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part))
+            paging::collect_page(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part))
                 .await?
         }
     };
@@ -168,11 +171,11 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
         if let Some(text) = client.proto_ver_text.take() {
             client.proto_ver = ProtoVer::Text(text);
         }
-        // The time zone of the node that answers counts.
+        // Times are formatted in the time zone of the node that answers the request.
         client.created_at = local_time(client.created_at_ms);
         client.connected_at = local_time(client.connected_at_ms);
         client.disconnected_at = client.disconnected_at_ms.map(local_time);
-        if request.is_classic() {
+        if request.needs_emqx4_format() {
             client.username.get_or_insert_with(|| NONE.to_owned());
             for text in [&mut client.mountpoint, &mut client.zone] {
                 if text.is_empty() {
@@ -181,20 +184,20 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
             }
         }
     }
-    if filter.is_some() && request.is_classic() {
+    if filter.is_some() && request.needs_emqx4_format() {
         Answer::filtered_list(&listing, page)
     } else {
         Answer::list(&listing, page)
     }
 }
 
-/// Collects a page of a sorted list. Each node first ranks its clients, and then sends only those of the page.
-async fn sorted(
+/// Collects a page of a sorted list. Each node first sends its sort keys, and then only the clients that are on the page.
+async fn collect_sorted_page(
     admin: &Admin,
     scope: Scope,
     page: Page,
     filter: ClientFilter,
-    order: Order,
+    order: SortOrder,
 ) -> Result<Listing<Client>> {
     let depth = page.skip().saturating_add(page.limit);
     if depth > DEPTH_MAX {
@@ -208,15 +211,17 @@ async fn sorted(
     let (mut ranks, mut count) = (Vec::new(), 0);
     for node in &nodes {
         let query = |part| RankClients(filter.clone(), order, part);
-        match paging::collect(admin, Scope::Node(node.clone()), Page { page: 1, limit: depth }, query).await {
+        match paging::collect_page(admin, Scope::Node(node.clone()), Page { page: 1, limit: depth }, query)
+            .await
+        {
             Ok(first) => {
                 count += first.count;
                 ranks.extend(first.items.into_iter().map(|rank| (rank, node)));
-                // This merges two sorted runs, in linear time.
+                // The sort merges two sorted runs, so it takes linear time.
                 ranks.sort_by(|a, b| if order.is_descending { b.cmp(a) } else { a.cmp(b) });
                 ranks.truncate(depth);
             }
-            Err(_) if is_cluster => silent::note([node.clone()]),
+            Err(_) if is_cluster => silent::record_nodes([node.clone()]),
             Err(refusal) => return Err(refusal),
         }
     }
@@ -227,12 +232,12 @@ async fn sorted(
             wanted.iter().filter(|(owner, _)| *owner == node).map(|(_, id)| id.clone()).collect();
         match clients_by_id(admin, node, &ids).await {
             Ok(clients) => found.extend(clients.into_iter().map(|one| ((node, one.clientid.clone()), one))),
-            Err(_) if is_cluster => silent::note([node.clone()]),
+            Err(_) if is_cluster => silent::record_nodes([node.clone()]),
             Err(refusal) => return Err(refusal),
         }
     }
     let items: Vec<_> = wanted.iter().filter_map(|key| found.remove(key)).collect();
-    // A client may have left since it was ranked.
+    // The count leaves out clients that have gone since their sort keys were read.
     Ok(Listing { count: count.saturating_sub(wanted.len() - items.len()), items })
 }
 
@@ -241,7 +246,7 @@ async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<
     let mut clients = Vec::new();
     for ids in ids.chunks((ID_BYTES_MAX / longest).clamp(1, STEP)) {
         let (all, query) = (Page { page: 1, limit: ids.len() }, |part| ClientsById(ids.to_vec(), part));
-        clients.extend(paging::collect(admin, Scope::Node(node.to_owned()), all, query).await?.items);
+        clients.extend(paging::collect_page(admin, Scope::Node(node.to_owned()), all, query).await?.items);
     }
     Ok(clients)
 }
@@ -254,38 +259,38 @@ async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     )
 }
 
-fn by_name(id: Option<String>, username: Option<String>) -> Chosen {
+fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> ClientSelector {
     match (id, username) {
-        (Some(id), _) => Chosen::ClientId(id),
+        (Some(id), _) => ClientSelector::ClientId(id),
         (None, Some(name)) => {
-            Chosen::Matching(Arc::new(move |client| client.identity.username == Some(&name)))
+            ClientSelector::Matching(Arc::new(move |client| client.identity.username == Some(&name)))
         }
-        (None, None) => Chosen::All,
+        (None, None) => ClientSelector::All,
     }
 }
 
-fn by_filter(filter: ClientFilter) -> Chosen {
-    Chosen::Matching(Arc::new(move |client| filter.matches(client)))
+fn select_by_filter(filter: ClientFilter) -> ClientSelector {
+    ClientSelector::Matching(Arc::new(move |client| filter.matches(client)))
 }
 
-async fn local_clients(node: &Node, chosen: Chosen, part: Part) -> Slice<Client> {
-    let selected = select_clients(node, chosen, Items::Clients, part).await;
+async fn local_clients(node: &Node, chosen: ClientSelector, part: ListRange) -> ListSlice<Client> {
+    let selected = select_clients(node, chosen, ListItemKind::Clients, part).await;
     let mut clients = Vec::with_capacity(selected.ids.len());
     for ids in selected.ids.chunks(STEP) {
-        clients.extend(clients_of(node, ids.into()).await);
+        clients.extend(read_clients(node, ids.into()).await);
     }
-    Slice::new(clients, selected.count, part)
+    ListSlice::new(clients, selected.count, part)
 }
 
-async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: Part) -> Slice<Client> {
+async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: ListRange) -> ListSlice<Client> {
     let ids = ids.into_iter().take(STEP).map(Arc::from).collect();
-    let clients = clients_of(node, ids).await;
+    let clients = read_clients(node, ids).await;
     let count = clients.len();
-    Slice::new(clients.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
+    ListSlice::new(clients.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
 }
 
 /// Returns the clients with these ids, sorted by id.
-async fn clients_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
+async fn read_clients(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
     let infos = node.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply });
     let settings = node.settings();
     let mut clients: Vec<Client> = infos
@@ -293,15 +298,15 @@ async fn clients_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
         .into_iter()
         .flatten()
         .map(|(info, traffic, denials)| {
-            client(&node.name, with_limits(info, &settings.zones), traffic, denials)
+            client_json(&node.name, with_zone_limits(info, &settings.zones), traffic, denials)
         })
         .collect();
     clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
     clients
 }
 
-/// Gives an absent client the limits of its zone. A replicated session does not store them.
-fn with_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> broker::ClientInfo {
+/// Fills in the limits of an offline client from its zone, because a replicated session does not store them.
+fn with_zone_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> broker::ClientInfo {
     if let Some(zone) = zones.get(&info.zone).filter(|_| !info.connected) {
         info.inflight_max = zone.max_inflight.unwrap_or(0).into();
         info.awaiting_rel_max = zone.max_awaiting_rel.unwrap_or(0).into();
@@ -310,7 +315,12 @@ fn with_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> broker::C
     info
 }
 
-fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {
+fn client_json(
+    node: &str,
+    info: broker::ClientInfo,
+    traffic: SocketTraffic,
+    denials: Option<Denials>,
+) -> Client {
     let (received, sent) = (info.messages_in, info.messages_out);
     let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) =
         (received.by_qos, sent.by_qos);

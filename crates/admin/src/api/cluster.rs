@@ -1,4 +1,4 @@
-//! Membership of the cluster, automatic discovery, and the examination of connections between nodes.
+//! Membership of the cluster, automatic discovery, and the diagnosis of connections between nodes.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ use super::health::{Problem, problems};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
-/// Time for other nodes to take over the lead and the vote of a node that leaves.
+/// Time limit for other nodes to take over the Raft leadership and the voter role of a leaving node.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
-/// Time limit for links to all members after a join, and for the notices to a former cluster.
+/// Time limit for connecting to all members after a join, and for telling the former cluster that this node has left.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -79,7 +79,7 @@ impl ClusterChange {
         ClusterChange { result: "ok".into(), status: Some(status), untold_nodes, dropped_records: None }
     }
 
-    /// Waits for the buffers of the rules that this node has lost with its cluster.
+    /// Sets `dropped_records`, after waiting for the buffers of the rules that were removed when the node changed cluster.
     async fn with_dropped_records(self, admin: &Admin) -> ClusterChange {
         admin.rules.apply().await;
         let count = admin.integration.engine.records_lost_with_cluster().await;
@@ -151,7 +151,7 @@ impl TargetBody {
         if self.node.is_empty() || name.len() > 255 {
             return Err(Refusal::bad_parameter("that is not a node name"));
         }
-        NodeName::parse(&name).map_err(|_| refusal(Cause::NodeDown, Some(&name)))
+        NodeName::parse(&name).map_err(|_| membership_refusal(Cause::NodeDown, Some(&name)))
     }
 }
 
@@ -169,7 +169,7 @@ async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let problems =
         if request.query("problems") == Some("false") { None } else { Some(problems(admin).await) };
     let healthy = problems.as_ref().map(Vec::is_empty);
-    Answer::data(&ClusterReport { status: admin.node.status().await, healthy, problems })
+    Answer::data(&ClusterReport { status: admin.node.cluster_status().await, healthy, problems })
 }
 
 async fn join(admin: &Admin, request: Request) -> Result<Answer> {
@@ -179,8 +179,8 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
         return Answer::data(&plan_join(admin, target).await?);
     }
     let change = change_membership(node, target, Command::Join).await?;
-    super::rules::open_after_join(admin).await;
-    replica::until(&node.shards, ReplicaMessage::IsReady).await;
+    super::rules::admit_clients_after_join(admin).await;
+    replica::poll_replica_until_true(&node.shards, ReplicaMessage::IsReady).await;
     Answer::data(&change.with_dropped_records(admin).await)
 }
 
@@ -198,8 +198,8 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
     let plan = match run_command(node, Command::JoinDryRun(target.clone())).await {
         Outcome::WouldJoin(plan) => plan,
         Outcome::Ignored => return Ok(JoinAnswer::Change(ClusterChange::ignored())),
-        Outcome::Failed(cause) => return Err(refusal(cause, Some(target.as_str()))),
-        Outcome::Done => return Err(failed(Some(target.as_str()))),
+        Outcome::Failed(cause) => return Err(membership_refusal(cause, Some(target.as_str()))),
+        Outcome::Done => return Err(node_failure(Some(target.as_str()))),
     };
     let stats = admin.metrics.stats().await;
     let count = |name: &str| stats.get(name).copied().unwrap_or(0);
@@ -211,7 +211,7 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
         sessions: count("sessions.count"),
         retained: count("retained.count"),
         delayed: if node.shared.delayed.has_copies { 0 } else { count("delayed.count") },
-        records: admin.integration.engine.own_records(),
+        records: admin.integration.engine.unreplicated_record_count(),
         backup: backup.display().to_string(),
     }))
 }
@@ -220,19 +220,20 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = cluster_id(node).await;
     let handed_over = async {
-        replica::until(&node.shards, ReplicaMessage::HasImported).await;
-        replica::until(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+        replica::poll_replica_until_true(&node.shards, ReplicaMessage::HasImported).await;
+        replica::poll_replica_until_true(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply))
+            .await;
     };
     let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
     let outcome = if is_handed_over { Some(run_command(node, Command::Leave).await) } else { None };
-    replica::ask(&node.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;
+    replica::ask_replica(&node.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;
     match outcome {
         None => {
             let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";
             Err(Refusal::new(Code::Unknown, "busy", text))
         }
-        Some(Outcome::Failed(cause)) => Err(refusal(cause, None)),
-        _ => Answer::data(&settled(node, former).await.with_dropped_records(admin).await),
+        Some(Outcome::Failed(cause)) => Err(membership_refusal(cause, None)),
+        _ => Answer::data(&wait_for_membership_change(node, former).await.with_dropped_records(admin).await),
     }
 }
 
@@ -244,8 +245,8 @@ async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
 async fn heal(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     match run_command(node, Command::Heal).await {
-        Outcome::Failed(cause) => Err(refusal(cause, None)),
-        _ => Answer::data(&ClusterChange::done(node.status().await, Vec::new())),
+        Outcome::Failed(cause) => Err(membership_refusal(cause, None)),
+        _ => Answer::data(&ClusterChange::done(node.cluster_status().await, Vec::new())),
     }
 }
 
@@ -260,11 +261,11 @@ struct SwitchBody {
 
 async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
     let SwitchBody { enabled } = request.body()?;
-    // The round that a switch starts has no answer yet.
+    // Read the last discovery result first: the round that this request starts has no result yet.
     let answer = admin.discovery.last_answer();
     let command = if enabled { Command::DiscoveryOn } else { Command::DiscoveryOff };
     if let Outcome::Failed(cause) = run_command(&admin.node, command).await {
-        return Err(refusal(cause, None));
+        return Err(membership_refusal(cause, None));
     }
     admin.discovery.start_round();
     discovery_state(admin, answer).await
@@ -272,7 +273,7 @@ async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn discovery_state(admin: &Admin, answer: Option<DiscoveryAnswer>) -> Result<Answer> {
     let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
-    let (is_on, strategy) = (switch == cluster::Discovery::On, discovery_strategy(&admin.node));
+    let (is_on, strategy) = (switch == cluster::DiscoveryMode::On, discovery_strategy(&admin.node));
     Answer::data(&Discovery {
         enabled: is_on && strategy != "manual",
         strategy,
@@ -302,20 +303,20 @@ async fn change_membership(
 ) -> Result<ClusterChange> {
     let former = cluster_id(node).await;
     match run_command(node, command(target.clone())).await {
-        Outcome::Done => Ok(settled(node, former).await),
+        Outcome::Done => Ok(wait_for_membership_change(node, former).await),
         Outcome::Ignored => Ok(ClusterChange::ignored()),
         // As in 4.4 this error does not name the node.
-        Outcome::Failed(Cause::NodeNotInCluster) => Err(refusal(Cause::NodeNotInCluster, None)),
-        Outcome::Failed(cause) => Err(refusal(cause, Some(target.as_str()))),
-        Outcome::WouldJoin(_) => Err(failed(Some(target.as_str()))),
+        Outcome::Failed(Cause::NodeNotInCluster) => Err(membership_refusal(Cause::NodeNotInCluster, None)),
+        Outcome::Failed(cause) => Err(membership_refusal(cause, Some(target.as_str()))),
+        Outcome::WouldJoin(_) => Err(node_failure(Some(target.as_str()))),
     }
 }
 
 /// Waits until this node has links to all members, and until the members of its `former` cluster know that it left.
-async fn settled(node: &Node, former: ClusterId) -> ClusterChange {
+async fn wait_for_membership_change(node: &Node, former: ClusterId) -> ClusterChange {
     let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
     loop {
-        let status = node.status().await;
+        let status = node.cluster_status().await;
         let notices =
             node.control.ask(|reply| ControlCommand::PendingLeaveNotices { cluster: former, reply });
         let untold_nodes: Vec<_> =
@@ -328,8 +329,8 @@ async fn settled(node: &Node, former: ClusterId) -> ClusterChange {
     }
 }
 
-/// The refusal of a change of the cluster. `other` is the node that the cause is about, unless that is this one.
-fn refusal(cause: Cause, other: Option<&str>) -> Refusal {
+/// Turns a failed membership change into an API error. `other` is the node that `cause` is about; `None` is this node.
+fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
     let node = other.unwrap_or("this node");
     let (mut code, mut error) = (Code::Unknown, cause.word());
     let message = match cause {
@@ -342,7 +343,7 @@ fn refusal(cause: Cause, other: Option<&str>) -> Refusal {
         Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),
         Cause::JoinInProgress => format!("{node} is joining another node; try again when it has ended"),
         Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),
-        Cause::NoCapacity => return failed(other),
+        Cause::NoCapacity => return node_failure(other),
         Cause::NodeDown
         | Cause::NotAPeer
         | Cause::TimedOut
@@ -356,8 +357,8 @@ fn refusal(cause: Cause, other: Option<&str>) -> Refusal {
     Refusal { node: other.map(str::to_owned), ..Refusal::new(code, error, message) }
 }
 
-/// A node has failed, for instance because of its disk.
-fn failed(other: Option<&str>) -> Refusal {
+/// Returns the API error for an internal failure of a node, for instance of its disk.
+fn node_failure(other: Option<&str>) -> Refusal {
     let message = format!("{} could not do it", other.unwrap_or("this node"));
     Refusal { node: other.map(str::to_owned), ..Refusal::new(Code::Unknown, "failed", message) }
 }
@@ -387,7 +388,7 @@ mod tests {
                 "this node is not in a cluster with others",
             ),
         ] {
-            let refused = refusal(cause, other);
+            let refused = membership_refusal(cause, other);
             assert_eq!((&*refused.error, refused.node.as_deref(), &*refused.message), (word, other, message));
         }
     }

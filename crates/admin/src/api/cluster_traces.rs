@@ -1,7 +1,7 @@
 //! Traces of a client, a topic or an address on all nodes, as those of the module `emqx_mod_trace` of 4.4: list, start, stop,
 //! and their files.
 //!
-//! Their records are replicated, and each node writes a file for each running trace.
+//! The trace definitions are replicated records, and each node writes a file for each running trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use auth::ClusterTrace;
-use node::Observation;
-use observe::packet_trace::{Subject, Trace};
+use node::ObserverHandle;
+use observe::packet_trace::{Trace, TraceTarget};
 use platform::Clock;
 use platform::format::{parse_rfc3339, rfc3339};
 use platform::log::Level;
@@ -22,21 +22,21 @@ use serde_json::{Value, json};
 
 use super::message_trace;
 use crate::access::records;
-use crate::rest::archive::archive;
-use crate::rest::refusal::blocking;
+use crate::rest::archive::stream_archive;
+use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
-/// Most traces at a time, the stopped ones included.
+/// Maximum number of traces, including stopped ones.
 const TRACES_MAX: usize = 30;
-/// Duration of a trace without an end, in seconds.
+/// Duration of a trace that has no `end_at`, in seconds.
 const SECONDS_DEFAULT: u64 = 600;
-/// Most bytes of a file that are read at a time.
+/// Maximum number of bytes that are read from a trace file at a time.
 const PART_BYTES_MAX: usize = 256 << 10;
-/// Interval of the checks whether a trace begins or ends.
+/// Interval of the check for traces that must start or stop.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -51,9 +51,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "ApplyTraces" Apply -> bool = |admin| { apply(admin).await; true };
+    "ApplyTraces" Apply -> bool = |admin| { update_trace_files(admin).await; true };
     "TraceFiles" ListFiles -> BTreeMap<String, TraceFile> = |admin| local_trace_files(admin);
-    "ReadTrace" ReadPart(name: String, position: u64, bytes: usize) -> Option<TracePart> = |admin| local_part(admin, &name, position, bytes).await;
+    "ReadTrace" ReadPart(name: String, position: u64, bytes: usize) -> Option<TracePart> = |admin| read_local_trace_part(admin, &name, position, bytes).await;
 }
 
 /// The file of a trace on one node.
@@ -65,7 +65,7 @@ pub struct TraceFile {
     pub mtime: u64,
 }
 
-/// A part of a file.
+/// A chunk of a trace file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TracePart {
     /// Empty at the end of the file.
@@ -146,7 +146,7 @@ struct LogPosition {
     bytes: u64,
 }
 
-fn now() -> u64 {
+fn now_secs() -> u64 {
     Clock::epoch().0 / 1000
 }
 
@@ -156,29 +156,29 @@ fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
 }
 
 /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
-async fn write(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
+async fn write_traces(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
     let record = |(name, trace): (String, Option<ClusterTrace>)| {
         (ClusterTrace::key(&name), trace.map(|trace| json!(trace)))
     };
     records::write(&admin.node, changes.into_iter().map(record).collect()).await?;
-    query::cluster(admin, Apply).await.map(drop)
+    query::ask_cluster(admin, Apply).await.map(drop)
 }
 
 fn refusal(word: &str, message: impl Into<String>) -> Refusal {
     Refusal::new(Code::Word, word, message)
 }
 
-fn incorrect(message: impl Into<String>) -> Refusal {
+fn incorrect_params(message: impl Into<String>) -> Refusal {
     refusal("INCORRECT_PARAMS", message)
 }
 
-fn find(admin: &Admin, name: &str) -> Result<ClusterTrace> {
+fn find_trace(admin: &Admin, name: &str) -> Result<ClusterTrace> {
     let trace = cluster_traces(admin).remove(name);
     trace.ok_or_else(|| refusal("NOT_FOUND", format!("{name} NOT FOUND")))
 }
 
 async fn list(admin: &Admin, _: Request) -> Result<Answer> {
-    let (files, now) = (query::all(admin, Scope::Cluster, ListFiles).await?, now());
+    let (files, now) = (query::ask_scope(admin, Scope::Cluster, ListFiles).await?, now_secs());
     let mut traces: Vec<_> = cluster_traces(admin).into_iter().collect();
     traces.sort_by_key(|(_, trace)| std::cmp::Reverse(trace.start_at));
     let json = |(name, trace): (String, ClusterTrace)| {
@@ -197,7 +197,7 @@ async fn list(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
-    let (name, trace) = read_trace(&request.body()?, now())?;
+    let (name, trace) = parse_new_trace(&request.body()?, now_secs())?;
     let known = cluster_traces(admin);
     if known.contains_key(&name) {
         return Err(refusal("ALREADY_EXISTED", format!("{name}Already Exists")));
@@ -209,60 +209,62 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(refusal("DUPLICATE_CONDITION", format!("{other}Duplication Condition")));
     }
     if known.len() >= TRACES_MAX {
-        return Err(incorrect(format!("there are {TRACES_MAX} traces: delete those that are not needed")));
+        return Err(incorrect_params(format!(
+            "there are {TRACES_MAX} traces: delete those that are not needed"
+        )));
     }
-    write(admin, vec![(name, Some(trace))]).await?;
+    write_traces(admin, vec![(name, Some(trace))]).await?;
     Answer::ok()
 }
 
 /// Reads the name and the fields of a new trace.
-fn read_trace(fields: &NewTrace, now: u64) -> Result<(String, ClusterTrace)> {
-    let name = fields.name.as_str().ok_or_else(|| incorrect("name required"))?;
+fn parse_new_trace(fields: &NewTrace, now: u64) -> Result<(String, ClusterTrace)> {
+    let name = fields.name.as_str().ok_or_else(|| incorrect_params("name required"))?;
     let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
         && name.len() <= 200;
     if !is_valid {
-        return Err(incorrect("Name should be ^[0-9A-Za-z]+[A-Za-z0-9-_]*$"));
+        return Err(incorrect_params("Name should be ^[0-9A-Za-z]+[A-Za-z0-9-_]*$"));
     }
     let kind = fields.kind.as_str().filter(|kind| ["clientid", "topic", "ip_address"].contains(kind));
-    let kind = kind.ok_or_else(|| incorrect("type=[topic,clientid,ip_address] required"))?;
+    let kind = kind.ok_or_else(|| incorrect_params("type=[topic,clientid,ip_address] required"))?;
     let subject = match kind {
         "topic" => &fields.topic,
         "ip_address" => &fields.ip_address,
         _ => &fields.clientid,
     };
-    let subject = subject.as_str().ok_or_else(|| incorrect(format!("required {kind} field")))?;
+    let subject = subject.as_str().ok_or_else(|| incorrect_params(format!("required {kind} field")))?;
     let fault = match kind {
         "topic" if !mqtt::topic::valid_filter(subject, None) => Some(format!("topic: {subject} invalid")),
-        "ip_address" if !is_start_of_address(subject) => Some("ip address: einval".to_owned()),
+        "ip_address" if !is_address_prefix(subject) => Some("ip address: einval".to_owned()),
         "clientid" if subject.is_empty() => Some("required clientid field".to_owned()),
         _ => None,
     };
     if let Some(fault) = fault {
-        return Err(incorrect(fault));
+        return Err(incorrect_params(fault));
     }
     let time = |value: &Value| match value {
         Value::Null => Ok(None),
         value => match value.as_str().and_then(parse_rfc3339) {
             Some(seconds) => Ok(Some(seconds)),
-            None => Err(incorrect(format!("The rfc3339 specification not satisfied: {value}"))),
+            None => Err(incorrect_params(format!("The rfc3339 specification not satisfied: {value}"))),
         },
     };
     let start_at = time(&fields.start_at)?.unwrap_or(now).max(now);
     let end_at = time(&fields.end_at)?;
     if end_at.is_some_and(|end| end <= now) {
-        return Err(incorrect("end_at time has already passed"));
+        return Err(incorrect_params("end_at time has already passed"));
     }
     let end_at = end_at.unwrap_or(start_at + SECONDS_DEFAULT);
     if start_at >= end_at {
-        return Err(incorrect("failed by start_at >= end_at"));
+        return Err(incorrect_params("failed by start_at >= end_at"));
     }
     let (kind, subject) = (kind.to_owned(), subject.to_owned());
     Ok((name.to_owned(), ClusterTrace { kind, subject, start_at, end_at, is_stopped: false }))
 }
 
-/// True for the text of an address or its first part, `10.0.0`.
-fn is_start_of_address(text: &str) -> bool {
+/// True if the text may be an IP address or a prefix of one, such as `10.0.0`.
+fn is_address_prefix(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= 39
         && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'.' || b == b':')
@@ -270,28 +272,28 @@ fn is_start_of_address(text: &str) -> bool {
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(admin, &name)?;
-    write(admin, vec![(name, None)]).await?;
+    find_trace(admin, &name)?;
+    write_traces(admin, vec![(name, None)]).await?;
     Answer::ok()
 }
 
 async fn delete_all(admin: &Admin, _: Request) -> Result<Answer> {
     let all: Vec<_> = cluster_traces(admin).into_keys().map(|name| (name, None)).collect();
-    write(admin, all).await?;
+    write_traces(admin, all).await?;
     Answer::ok()
 }
 
 async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    let trace = ClusterTrace { is_stopped: true, ..find(admin, &name)? };
-    write(admin, vec![(name.clone(), Some(trace))]).await?;
+    let trace = ClusterTrace { is_stopped: true, ..find_trace(admin, &name)? };
+    write_traces(admin, vec![(name.clone(), Some(trace))]).await?;
     Answer::data(&Stopped { name, enable: false })
 }
 
 async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(admin, &name)?;
-    let files = query::all(admin, Scope::Cluster, ListFiles).await?;
+    find_trace(admin, &name)?;
+    let files = query::ask_scope(admin, Scope::Cluster, ListFiles).await?;
     let row = |(node, mut files): (String, BTreeMap<String, TraceFile>)| {
         let TraceFile { size, mtime, .. } = files.remove(&name)?;
         Some(FileDetail { node, size, mtime })
@@ -301,15 +303,17 @@ async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn log(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(admin, &name)?;
+    find_trace(admin, &name)?;
     let number = |field: &str, default: u64| match request.query(field) {
         None => Ok(default),
-        Some(text) => text.parse().map_err(|_| incorrect(format!("{field} must be a number, not {text}"))),
+        Some(text) => {
+            text.parse().map_err(|_| incorrect_params(format!("{field} must be a number, not {text}")))
+        }
     };
     let (position, bytes) = (number("position", 0)?, number("bytes", 1000)?);
-    let scope = request.node_named(request.query("node"));
+    let scope = request.scope_of_node(request.query("node"));
     let wanted = usize::try_from(bytes).unwrap_or(PART_BYTES_MAX).clamp(1, PART_BYTES_MAX);
-    let part = query::one(admin, scope, ReadPart(name.clone(), position, wanted)).await;
+    let part = query::ask_one(admin, scope, ReadPart(name.clone(), position, wanted)).await;
     let part = part.map_err(|refused| refusal("NOT_FOUND", refused.message))?;
     let part = part.ok_or_else(|| refusal("NOT_FOUND", format!("{name} has no file on this node")))?;
     Answer::data(&LogPart { meta: LogPosition { position: part.next, bytes }, items: part.text })
@@ -317,11 +321,11 @@ async fn log(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(admin, &name)?;
-    let files = query::all(admin, Scope::Cluster, ListFiles).await?;
+    find_trace(admin, &name)?;
+    let files = query::ask_scope(admin, Scope::Cluster, ListFiles).await?;
     let archive_name = format!("{name}.zip");
     let admin = admin.clone();
-    let body = archive(move |writer| {
+    let body = stream_archive(move |writer| {
         for (owner, mut files) in files {
             let Some(TraceFile { file, size, mtime }) = files.remove(&name) else { continue };
             let mut position = 0;
@@ -330,7 +334,7 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
                     return Ok(None);
                 }
                 let part = ReadPart(name.clone(), position, PART_BYTES_MAX);
-                let part = query::one(&admin, Scope::Node(owner.clone()), part);
+                let part = query::ask_one(&admin, Scope::Node(owner.clone()), part);
                 let part = runtime.block_on(part).map_err(|refused| io::Error::other(refused.message))?;
                 let part = part.filter(|part| part.next > position);
                 position = part.as_ref().map_or(size, |part| part.next);
@@ -343,18 +347,18 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     Ok(Answer::Archive(archive_name, body))
 }
 
-/// Begins and ends traces on time, and applies changes by other nodes. Also ends the message trace.
-pub(crate) async fn keep_applied(admin: Arc<Admin>) {
+/// Starts and stops traces on time, and applies changes made on other nodes. Also ends the message trace when it expires.
+pub(crate) async fn run_trace_schedule(admin: Arc<Admin>) {
     loop {
-        apply(&admin).await;
-        message_trace::end_on_time(&admin).await;
+        update_trace_files(&admin).await;
+        message_trace::stop_if_expired(&admin).await;
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
 /// Opens the files of the traces that run now, closes those of the others, and deletes the files of deleted traces.
-pub(crate) async fn apply(admin: &Admin) {
-    let now = now();
+pub(crate) async fn update_trace_files(admin: &Admin) {
+    let now = now_secs();
     let known = cluster_traces(admin);
     let files = known.iter().map(|(name, trace)| file_name(name, trace)).collect();
     let mut traces = admin.traces.lock().await;
@@ -374,21 +378,21 @@ pub(crate) async fn apply(admin: &Admin) {
         }
     }
     if applied.files.as_ref() != Some(&files) {
-        delete_other_files(&trace_dir(admin), &files);
+        delete_stale_trace_files(&trace_dir(admin), &files);
         applied.files = Some(files);
     }
 }
 
-fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<Observation<Trace>> {
+fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<ObserverHandle<Trace>> {
     let subject = match &*trace.kind {
-        "ip_address" => Ok(Subject::AddressStart(trace.subject.clone())),
-        kind => Subject::parse(kind, &trace.subject),
+        "ip_address" => Ok(TraceTarget::AddressStart(trace.subject.clone())),
+        kind => TraceTarget::parse(kind, &trace.subject),
     };
     let path = trace_dir(admin).join(file_name(name, trace));
     let opened =
         subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
     match opened {
-        Ok(trace) => Some(admin.node.observe(trace)),
+        Ok(trace) => Some(admin.node.add_observer(trace)),
         Err(why) => {
             tracing::warn!(trace = name, why, "a trace on all nodes has no file here");
             None
@@ -406,14 +410,14 @@ fn local_trace_files(admin: &Admin) -> BTreeMap<String, TraceFile> {
     cluster_traces(admin).into_iter().filter_map(file).collect()
 }
 
-/// `trace_door_2024-03-05.log`.
+/// Returns the file name of a trace, such as `trace_door_2024-03-05.log` for the trace `door`.
 fn file_name(name: &str, trace: &ClusterTrace) -> String {
     let start = rfc3339(trace.start_at);
     format!("trace_{name}_{}.log", start.split('T').next().unwrap_or_default())
 }
 
 /// Deletes files of traces that do not exist any more.
-fn delete_other_files(dir: &Path, known: &BTreeSet<String>) {
+fn delete_stale_trace_files(dir: &Path, known: &BTreeSet<String>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let is_stale = entry.file_name().to_str().is_some_and(|name| {
             name.starts_with("trace_") && name.ends_with(".log") && !known.contains(name)
@@ -424,7 +428,7 @@ fn delete_other_files(dir: &Path, known: &BTreeSet<String>) {
     }
 }
 
-/// Reads up to `bytes` bytes. A character at the end that is not complete belongs to the next part.
+/// Reads up to `bytes` bytes of a trace file. An incomplete UTF-8 character at the end is left for the next read.
 fn read_part(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> {
     let mut file = File::open(path)?;
     let position = position.min(file.metadata()?.len());
@@ -441,9 +445,9 @@ fn read_part(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> 
 }
 
 /// A part of the file of a trace; `None` if this node has no such file.
-async fn local_part(admin: &Admin, name: &str, position: u64, bytes: usize) -> Option<TracePart> {
+async fn read_local_trace_part(admin: &Admin, name: &str, position: u64, bytes: usize) -> Option<TracePart> {
     let path = trace_dir(admin).join(file_name(name, cluster_traces(admin).get(name)?));
-    blocking(move || read_part(&path, position, bytes)).await.ok()?.ok()
+    run_blocking(move || read_part(&path, position, bytes)).await.ok()?.ok()
 }
 
 fn trace_dir(admin: &Admin) -> PathBuf {
@@ -475,7 +479,7 @@ mod tests {
         for name in ["trace_a_2024-03-05.log", "trace_b_2024-03-05.log", "own.log"] {
             fs::write(dir.path().join(name), "").expect("a file");
         }
-        delete_other_files(dir.path(), &["trace_a_2024-03-05.log".to_owned()].into());
+        delete_stale_trace_files(dir.path(), &["trace_a_2024-03-05.log".to_owned()].into());
         let mut left: Vec<_> =
             fs::read_dir(dir.path()).expect("a directory").flatten().map(|entry| entry.file_name()).collect();
         left.sort();
@@ -485,8 +489,8 @@ mod tests {
     #[test]
     fn faults_have_the_words_and_messages_of_4_4() {
         let refused = |body: Value| {
-            let refusal =
-                read_trace(&NewTrace::deserialize(body).expect("an object"), now()).expect_err("a fault");
+            let refusal = parse_new_trace(&NewTrace::deserialize(body).expect("an object"), now_secs())
+                .expect_err("a fault");
             (refusal.error, refusal.message)
         };
         let trace = |changes: Value| {

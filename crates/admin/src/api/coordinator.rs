@@ -1,4 +1,4 @@
-//! The coordinator of a rebalance. In each round it sends its order to all nodes of the rebalance, and they reply with their loads.
+//! The coordinator of a rebalance. In each round it sends instructions to all nodes involved, and gets their loads back.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -7,65 +7,69 @@ use platform::log::NOTICE;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::nodes::{ReadBroker, why_closed};
+use super::nodes::{ReadBroker, unavailable_reason};
 use crate::draining::donor::ROUND;
 use crate::draining::options::RebalanceOptions;
-use crate::draining::progress::{Load, Order, Progress};
+use crate::draining::progress::{DonorInstructions, Load, Progress};
 use crate::draining::rebalance::Rebalance;
 use crate::rest::query::{self, Query};
 use crate::rest::{Scope, query_table};
 use crate::state::Admin;
 
-/// The alarm about the last rebalance of this coordinator.
+/// Name of the alarm that reports the failure of the last rebalance that this node has coordinated.
 pub const FAILED: &str = "rebalance_failed";
-/// Errors with the words of EMQX. All others are sentences.
+/// Error codes that match those of EMQX. All other errors are sentences.
 pub const ALREADY_STARTED: &str = "already_started";
 pub const NOT_STARTED: &str = "not_started";
 pub const NOTHING_TO_BALANCE: &str = "nothing_to_balance";
 
 query_table! {
-    "DrainReport" ReadReport -> Report = |admin| local_report(admin).await;
-    "EnlistDonor" Enlist(id: u64, order: Order) -> bool = |admin| admin.donor.enlist(id, order).await;
+    "DrainReport" ReadReport -> NodeLoadReport = |admin| local_report(admin).await;
+    "EnlistDonor" Enlist(id: u64, order: DonorInstructions) -> bool = |admin| admin.donor.join_rebalance(id, order).await;
     /// The reply is `None` if the node can no longer play its part.
-    "RebalanceRound" Round(id: u64, order: Order) -> Option<Load> = |admin| take_part(admin, id, order).await;
-    "ReleaseDonor" Release(id: u64) -> () = |admin| admin.donor.release(id);
+    "RebalanceRound" Round(id: u64, order: DonorInstructions) -> Option<Load> = |admin| handle_rebalance_round(admin, id, order).await;
+    "ReleaseDonor" Release(id: u64) -> () = |admin| admin.donor.leave_rebalance(id);
 }
 
-/// The load of a node, and its part in evacuations and rebalances.
+/// The load of a node, and its role in evacuations and rebalances.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Report {
+pub(super) struct NodeLoadReport {
     pub load: Load,
     pub is_open: bool,
     pub as_donor: Option<Progress>,
     pub as_coordinator: Option<Progress>,
 }
 
-async fn local_report(admin: &Admin) -> Report {
-    Report {
+async fn local_report(admin: &Admin) -> NodeLoadReport {
+    NodeLoadReport {
         load: admin.donor.load().await,
-        is_open: why_closed(&admin.node).is_none(),
+        is_open: unavailable_reason(&admin.node).is_none(),
         as_donor: admin.donor.progress(),
-        as_coordinator: admin.rebalance.borrow().as_ref().map(|(_, it)| it.order(Instant::now()).progress),
+        as_coordinator: admin
+            .rebalance
+            .borrow()
+            .as_ref()
+            .map(|(_, it)| it.donor_instructions(Instant::now()).progress),
     }
 }
 
-/// The reports of all nodes that answer. A node of an earlier release is not asked, because it would never reply.
-pub(super) async fn reports(admin: &Admin) -> Vec<(String, Report)> {
-    let brokers = query::all(admin, Scope::Cluster, ReadBroker).await.unwrap_or_default();
+/// Collects the load reports of all nodes that answer. Nodes of an earlier release are not asked: they would never reply.
+pub(super) async fn collect_load_reports(admin: &Admin) -> Vec<(String, NodeLoadReport)> {
+    let brokers = query::ask_scope(admin, Scope::Cluster, ReadBroker).await.unwrap_or_default();
     let nodes: Vec<String> =
         brokers.into_iter().filter(|(_, it)| it.can_drain).map(|(node, _)| node).collect();
-    let replies = ask(admin, &nodes, ReadReport).await;
+    let replies = query_nodes(admin, &nodes, ReadReport).await;
     nodes.into_iter().zip(replies).filter_map(|(node, report)| Some((node, report?))).collect()
 }
 
-/// Checks the nodes that the option `field` names.
+/// Checks that `nodes` are members that answer, support draining and accept clients. Errors name the option `field`.
 pub(super) async fn check_nodes(admin: &Admin, field: &str, nodes: &[String]) -> Result<(), String> {
-    let members = admin.node.status().await;
+    let members = admin.node.cluster_status().await;
     let is_member = |node| members.running_nodes.contains(node) || members.stopped_nodes.contains(node);
     if let Some(node) = nodes.iter().find(|node| !is_member(*node)) {
         return Err(format!("invalid {field}: {node} is not a member of this cluster"));
     }
-    for (node, reply) in nodes.iter().zip(ask(admin, nodes, ReadBroker).await) {
+    for (node, reply) in nodes.iter().zip(query_nodes(admin, nodes, ReadBroker).await) {
         let fault = match reply {
             None => "does not answer",
             Some(reply) if !reply.can_drain => "runs an earlier release",
@@ -77,10 +81,10 @@ pub(super) async fn check_nodes(admin: &Admin, field: &str, nodes: &[String]) ->
     Ok(())
 }
 
-/// Returns when all donors answer their health checks with 503.
+/// Starts a rebalance. Returns when all donor nodes answer their health checks with 503.
 pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<(), String> {
     let is_named = |node: &String| options.nodes.is_empty() || options.nodes.contains(node);
-    let reports = reports(admin).await;
+    let reports = collect_load_reports(admin).await;
     let mut others =
         reports.iter().filter_map(|(_, report)| report.as_coordinator.as_ref()?.rebalance.as_ref());
     if others.any(|sides| sides.donors.iter().chain(&sides.recipients).any(is_named)) {
@@ -92,16 +96,16 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
     let rebalance =
         Rebalance::new(options, admin.node.name.clone(), loads, Instant::now()).ok_or(NOTHING_TO_BALANCE)?;
 
-    // If the caller goes away from here on, the leases of the donors run out.
+    // If the request is cancelled after this point, the donors recover by themselves when their leases expire.
     let (id, donors) = (u64::from_ne_bytes(platform::random::bytes()), rebalance.donors().to_vec());
-    let replies = ask(admin, &donors, Enlist(id, rebalance.order(Instant::now()))).await;
+    let replies = query_nodes(admin, &donors, Enlist(id, rebalance.donor_instructions(Instant::now()))).await;
     let install = |slot: &mut Option<_>| slot.is_none() && slot.replace((id, rebalance)).is_none();
     if replies.iter().all(|reply| *reply == Some(true)) && admin.rebalance.send_if_modified(install) {
-        admin.node.control.deactivate(FAILED);
+        admin.node.control.deactivate_alarm(FAILED);
         tracing::warn!(target: NOTICE, donors = donors.join(","), "a rebalance has started");
         return Ok(());
     }
-    ask(admin, &donors, Release(id)).await;
+    query_nodes(admin, &donors, Release(id)).await;
     let silent = donors.iter().zip(replies).find(|(_, reply)| reply.is_none());
     Err(silent.map_or(ALREADY_STARTED.into(), |(node, _)| format!("{node} does not answer")))
 }
@@ -110,29 +114,29 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
 pub(super) async fn stop(admin: &Admin) -> bool {
     let Some((id, rebalance)) = admin.rebalance.send_replace(None) else { return false };
     tracing::warn!(target: NOTICE, "the rebalance was stopped");
-    ask(admin, rebalance.donors(), Release(id)).await;
+    query_nodes(admin, rebalance.donors(), Release(id)).await;
     true
 }
 
-/// Lets the rebalance that this node coordinates fail, as the node stops.
-pub async fn give_up(admin: Arc<Admin>) {
+/// Aborts the rebalance that this node coordinates, and reports it as failed. Called when the node stops.
+pub async fn abort_rebalance(admin: Arc<Admin>) {
     let Some((id, rebalance)) = admin.rebalance.send_replace(None) else { return };
     report_failure(&admin, rebalance.donors(), &format!("{} no longer takes part", admin.node.name));
-    ask(&admin, rebalance.donors(), Release(id)).await;
+    query_nodes(&admin, rebalance.donors(), Release(id)).await;
 }
 
 /// Drives each rebalance that this node coordinates.
 pub async fn run(admin: Arc<Admin>) {
     let mut slot = admin.rebalance.subscribe();
     while slot.wait_for(Option::is_some).await.is_ok() {
-        round(&admin).await;
+        run_round(&admin).await;
         tokio::time::sleep(ROUND).await;
     }
 }
 
-async fn round(admin: &Admin) {
+async fn run_round(admin: &Admin) {
     let plan = |(id, it): &(u64, Rebalance)| {
-        (*id, it.nodes().to_vec(), it.donors().to_vec(), it.order(Instant::now()))
+        (*id, it.nodes().to_vec(), it.donors().to_vec(), it.donor_instructions(Instant::now()))
     };
     let Some((id, nodes, donors, order)) = admin.rebalance.borrow().as_ref().map(plan) else { return };
     let load = |(node, reply): (&String, Option<Option<Load>>)| {
@@ -141,9 +145,9 @@ async fn round(admin: &Admin) {
             .ok_or_else(|| format!("{node} no longer takes part"))
     };
     let loads: Result<Vec<Load>, String> =
-        nodes.iter().zip(ask(admin, &nodes, Round(id, order)).await).map(load).collect();
+        nodes.iter().zip(query_nodes(admin, &nodes, Round(id, order)).await).map(load).collect();
     let mut outcome = None;
-    // An operator may have stopped this rebalance meanwhile, and started another.
+    // An operator may have stopped this rebalance meanwhile and started another, so compare the id.
     admin.rebalance.send_modify(|slot| {
         if let Some((_, rebalance)) = slot.as_mut().filter(|(present, _)| *present == id) {
             outcome = match loads {
@@ -157,7 +161,7 @@ async fn round(admin: &Admin) {
         Some(Ok(())) => tracing::warn!(target: NOTICE, "the rebalance is complete"),
         Some(Err(cause)) => report_failure(admin, &donors, &cause),
     }
-    ask(admin, &donors, Release(id)).await;
+    query_nodes(admin, &donors, Release(id)).await;
     admin.rebalance.send_if_modified(|slot| slot.take_if(|(present, _)| *present == id).is_some());
 }
 
@@ -166,17 +170,17 @@ fn report_failure(admin: &Admin, donors: &[String], cause: &str) {
     admin.node.control.update_alarm(FAILED, json!({"donors": donors}), message);
 }
 
-async fn take_part(admin: &Admin, id: u64, order: Order) -> Option<Load> {
+async fn handle_rebalance_round(admin: &Admin, id: u64, order: DonorInstructions) -> Option<Load> {
     let can_go_on = if order.progress.session_recipients.contains(&admin.node.name) {
-        why_closed(&admin.node).is_none()
+        unavailable_reason(&admin.node).is_none()
     } else {
-        admin.node.phase() == node::Phase::Running && admin.donor.renew(id, order)
+        admin.node.phase() == node::LifecyclePhase::Running && admin.donor.renew_rebalance(id, order)
     };
     can_go_on.then_some(admin.donor.load().await)
 }
 
-/// The reply of each node; `None` if it has not answered.
-async fn ask<Q: Query>(admin: &Admin, nodes: &[String], query: Q) -> Vec<Option<Q::Reply>> {
+/// Queries the nodes, and returns the reply of each; `None` for a node that has not answered.
+async fn query_nodes<Q: Query>(admin: &Admin, nodes: &[String], query: Q) -> Vec<Option<Q::Reply>> {
     let outcomes = query::try_each(admin, nodes.to_vec(), query::TIMEOUT, query).await;
     outcomes.into_iter().map(|(_, outcome)| outcome?.ok()).collect()
 }

@@ -1,16 +1,16 @@
-//! Sessions of the dashboard, which hold on all nodes (ADR 0030). Nodes exchange the digest of a key, never the key.
+//! Login sessions of the dashboard, valid on all nodes (ADR 0030). Nodes exchange the digest of a key, never the key.
 
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-use crate::http::sessions::{Digest, Owner, SessionCopy, digest};
+use crate::http::sessions::{Digest, SessionCopy, SessionOwner, digest};
 use crate::rest::{Scope, query, query_table};
 use crate::state::Admin;
 
-/// Time limit for the other nodes. Nodes of earlier versions never answer.
+/// Time limit for exchanging a session with the other nodes. Nodes of earlier versions never answer.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Searches for unknown keys at a time. Anybody can send such a key.
+/// Limits the concurrent cluster-wide lookups of unknown session keys, because anybody can send such a key.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
 
 query_table! {
@@ -18,7 +18,7 @@ query_table! {
     "DashboardSession" Exchange(id: Digest, copy: Option<SessionCopy>) -> Option<SessionCopy> = |admin| merge(admin, id, copy);
 }
 
-/// Sends this node's copy of a session to the running nodes, and merges theirs.
+/// Sends this node's copy of a session to the running nodes, and merges the copies that they return.
 async fn exchange_session(admin: &Admin, id: Digest) {
     let copy = admin.dashboard_sessions.lock().copy(&id, Instant::now());
     let answers = query::try_all(admin, Scope::Cluster, EXCHANGE_TIMEOUT, Exchange(id, copy)).await;
@@ -29,13 +29,13 @@ async fn exchange_session(admin: &Admin, id: Digest) {
 
 /// Starts a session of a user whose password was right. `key` is the secret in the cookie.
 pub async fn start(admin: &Admin, key: &str, name: &str) {
-    let (id, Some(proof)) = (digest(&[key]), admin.accounts.session_proof(key, name)) else { return };
-    admin.dashboard_sessions.lock().start(id, Owner { name: name.to_owned(), proof }, Instant::now());
+    let (id, Some(proof)) = (digest(&[key]), admin.accounts.session_digest(key, name)) else { return };
+    admin.dashboard_sessions.lock().start(id, SessionOwner { name: name.to_owned(), proof }, Instant::now());
     exchange_session(admin, id).await;
 }
 
-/// The user of an open session. The call counts as a use.
-pub async fn user(admin: &Admin, key: &str) -> Option<String> {
+/// Returns the user name of a valid session. The call resets the idle timeout of the session.
+pub async fn session_user(admin: &Admin, key: &str) -> Option<String> {
     let id = digest(&[key]);
     let find = || admin.dashboard_sessions.lock().find(&id, Instant::now());
     if find().is_none() {
@@ -47,20 +47,20 @@ pub async fn user(admin: &Admin, key: &str) -> Option<String> {
     } else if admin.dashboard_sessions.lock().take_due_exchange(&id, Instant::now()) {
         exchange_session(admin, id).await;
     }
-    let Owner { name, proof } = find()?;
-    (admin.accounts.session_proof(key, &name) == Some(proof)).then_some(name)
+    let SessionOwner { name, proof } = find()?;
+    (admin.accounts.session_digest(key, &name) == Some(proof)).then_some(name)
 }
 
 pub async fn end(admin: &Admin, key: &str) {
-    // A tombstone for each unknown key would let anybody displace the sessions.
-    if user(admin, key).await.is_some() {
+    // Only valid sessions are ended: a tombstone for each unknown key would let anybody push real sessions out of the table.
+    if session_user(admin, key).await.is_some() {
         let id = digest(&[key]);
         admin.dashboard_sessions.lock().end(&id);
         exchange_session(admin, id).await;
     }
 }
 
-/// Merges the copy of another node, and returns the result.
+/// Merges another node's copy of a session into this node's copy, and returns the merged copy.
 fn merge(admin: &Admin, id: Digest, copy: Option<SessionCopy>) -> Option<SessionCopy> {
     let (mut sessions, now) = (admin.dashboard_sessions.lock(), Instant::now());
     if let Some(copy) = copy {

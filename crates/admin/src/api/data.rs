@@ -4,31 +4,31 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use config::foreign_file::{self, Expected};
-use platform::format::bare_time;
+use config::foreign_file::{self, ExpectedFormat};
+use platform::format::unpadded_local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::rules::ApplyRules;
 use super::settings::changes::{self, Requester};
-use crate::rest::schema::Bare;
+use crate::rest::schema::Unwrapped;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 use crate::transfer::exports::Export;
-use crate::transfer::{Failure, Imported, Progress, Source, Transfer};
+use crate::transfer::{Failure, ImportSource, Imported, Progress, Transfer};
 
 /// Time limit for an import by another node.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Largest file that is returned as an answer, in bytes.
+/// Maximum size of a file that the API returns in an answer, in bytes.
 const READ_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources and the settings of the cluster to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
-    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Bare<FileText>;
+    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Unwrapped<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename." (UploadBody) -> Stored;
     DELETE "/api/v4/data/file/{file}" delete, "Deletes a file of this node." -> Done;
     POST "/api/v4/data/import" import, "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped." (Map<String, Value>) -> Imported;
@@ -39,7 +39,7 @@ query_table! {
     "ExportFiles" ListFiles -> Vec<(u64, ExportFile)> = |admin| local_files(admin).await;
     /// Imports a file of the node, with keys that replace those of the file.
     "ImportFile" ImportFile(filename: String, env: Map<String, Value>) -> std::result::Result<Imported, Failure> =
-        |admin| import_here(admin, Source::File { filename, path: None, env }, Requester::default()).await;
+        |admin| import_here(admin, ImportSource::File { filename, path: None, env }, Requester::default()).await;
 }
 
 /// `POST /data/export`.
@@ -80,18 +80,18 @@ async fn export(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn files(admin: &Admin, _: Request) -> Result<Answer> {
-    let mut files = query::cluster(admin, ListFiles).await?.concat();
+    let mut files = query::ask_cluster(admin, ListFiles).await?.concat();
     files.sort_by_key(|(written_at, _)| *written_at);
     Answer::data(&files.into_iter().map(|(_, file)| file).collect::<Vec<_>>())
 }
 
-/// The files of this node, each with its time in seconds since 1970.
+/// Returns the export files of this node, each with its modification time in seconds since 1970.
 async fn local_files(admin: &Admin) -> Vec<(u64, ExportFile)> {
     let files = admin.transfer.spawn(|transfer| Ok(transfer.exports.list())).await.unwrap_or_default();
     files.into_iter().map(|file| (file.written_at, file_json(admin, file))).collect()
 }
 
-/// As in 4.4 this answer has no envelope.
+/// Returns the text of an export file. As in 4.4, the answer is not wrapped in `code` and `data`.
 async fn read(admin: &Admin, request: Request) -> Result<Answer> {
     let filename = request.path_part("file");
     let read = move |transfer: &Transfer| {
@@ -108,7 +108,7 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn upload(admin: &Admin, request: Request) -> Result<Answer> {
     let UploadBody { file, filename } = request.body()?;
-    let Some(file) = file else { return Err(Refusal::classic("missing_required_params")) };
+    let Some(file) = file else { return Err(Refusal::emqx4_message("missing_required_params")) };
     admin
         .transfer
         .spawn(move |transfer| transfer.store(filename.as_deref(), &file))
@@ -122,12 +122,12 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let delete = move |transfer: &Transfer| {
         transfer.exports.delete(&filename).map_err(|error| Failure::new("failed", error))
     };
-    Answer::ok_if(admin.transfer.spawn(delete).await.map_err(refusal)?, Refusal::classic("not_found"))
+    Answer::ok_if(admin.transfer.spawn(delete).await.map_err(refusal)?, Refusal::emqx4_message("not_found"))
 }
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let mut body: Map<String, Value> =
-        match (request.body(), foreign_file::explain(request.bytes(), Expected::Export)) {
+        match (request.body(), foreign_file::explain(request.bytes(), ExpectedFormat::Export)) {
             (Err(_), Some(why)) => {
                 return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
             }
@@ -141,32 +141,33 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
         _ => None,
     };
     let (filename, on) = (word("filename"), word("node"));
-    let path = word("path").filter(|_| !request.is_classic()).map(PathBuf::from);
-    // The body may be the answer of `read`, whose file need not be on any node.
+    let path = word("path").filter(|_| !request.needs_emqx4_format()).map(PathBuf::from);
+    // The body may be the answer of `GET /data/file/{file}`. It then contains the export, and no node needs to have the
+    // file.
     let source = match (word("file"), filename) {
-        (Some(text), _) => Source::Text(text),
-        (None, None) => Source::Json(Value::Object(body)),
+        (Some(text), _) => ImportSource::Text(text),
+        (None, None) => ImportSource::Json(Value::Object(body)),
         (None, Some(filename)) => {
             let env = body.remove("env").and_then(|env| env.as_object().cloned()).unwrap_or_default();
-            Source::File { filename, path, env }
+            ImportSource::File { filename, path, env }
         }
     };
-    let imported = match (request.node_named(on.as_deref()), source) {
-        (Scope::Node(node), Source::File { filename, env, .. }) => {
+    let imported = match (request.scope_of_node(on.as_deref()), source) {
+        (Scope::Node(node), ImportSource::File { filename, env, .. }) => {
             let reply = query::send(&admin.node, &node, IMPORT_TIMEOUT, &ImportFile(filename, env)).await;
             let silent =
                 Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
             reply.and_then(|reply| reply.ok()).ok_or(silent)?
         }
-        (_, source) => import_here(admin, source, Requester::of(&request)).await,
+        (_, source) => import_here(admin, source, Requester::from_request(&request)).await,
     };
     Answer::data(&imported.map_err(refusal)?)
 }
 
-/// Returns when all running nodes use the imported rules and settings.
+/// Runs an import on this node. Returns when all running nodes use the imported rules and settings.
 async fn import_here(
     admin: &Admin,
-    source: Source,
+    source: ImportSource,
     requester: Requester,
 ) -> std::result::Result<Imported, Failure> {
     let (mut done, settings) = admin.transfer.spawn(|transfer| transfer.import(source)).await?;
@@ -177,8 +178,8 @@ async fn import_here(
         }
     }
     if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
-        // The query fails only while this node stops, and the records are on its disk.
-        let _ = query::cluster(admin, ApplyRules).await;
+        // The error is ignored: the query fails only while this node stops, and the imported records are already on disk.
+        let _ = query::ask_cluster(admin, ApplyRules).await;
     }
     Ok(done)
 }
@@ -191,7 +192,7 @@ fn file_json(admin: &Admin, file: Export) -> ExportFile {
     ExportFile {
         filename: file.name,
         size: file.size,
-        created_at: bare_time(file.written_at * 1_000),
+        created_at: unpadded_local_time(file.written_at * 1_000),
         node: admin.node.name.clone(),
     }
 }
@@ -203,7 +204,9 @@ fn refusal(failure: Failure) -> Refusal {
         "bad_parameter" => Code::BadParameter,
         _ => Code::Unnumbered,
     };
-    // On the ports the message is one word, as in 4.4.
+    // The HTTP ports show only a one-word error, as in 4.4, so the explanation is added in the field `cause`.
     let cause = ["import_failed", "foreign_file"].contains(&error.as_str()).then(|| message.clone());
-    cause.into_iter().fold(Refusal::new(code, error, message), |refusal, cause| refusal.with("cause", cause))
+    cause
+        .into_iter()
+        .fold(Refusal::new(code, error, message), |refusal, cause| refusal.with_field("cause", cause))
 }

@@ -1,4 +1,4 @@
-//! The dead letters of all buffers: those of rules, the web hook and bridges. Each is reported by one node.
+//! The dead letters of all buffers: those of rules, the web hook and bridges. Each dead letter is reported by one node.
 //!
 //! The paths below `buffers` reach every buffer. The other paths are aliases that differ only in the buffers and nodes that they select.
 
@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{bridges, buffers, rules};
-use crate::rest::paging::{self, Part, Slice};
+use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
@@ -18,57 +18,57 @@ const TEXT_CHARS_MAX: usize = 65_536;
 const WEB_HOOK: &str = "web_hook";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/buffers/{name}/dead_letters" list(Holder::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
-    POST "/api/v4/buffers/{name}/dead_letters/resend" resend(Holder::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
-    POST "/api/v4/buffers/{name}/dead_letters/skip" skip(Holder::Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/buffers/{name}/dead_letters" delete(Holder::Buffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
-    GET "/api/v4/rules/{id}/dead_letters" list(Holder::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
-    POST "/api/v4/rules/{id}/dead_letters/resend" resend(Holder::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
-    POST "/api/v4/rules/{id}/dead_letters/skip" skip(Holder::Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/rules/{id}/dead_letters" delete(Holder::Rule), "Deletes the refused records of a rule." -> DeadLetterCount;
-    GET "/api/v4/web_hook/dead_letters" list(Holder::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
-    POST "/api/v4/web_hook/dead_letters/resend" resend(Holder::WebHook), "Posts the refused events again." -> Done;
-    POST "/api/v4/web_hook/dead_letters/skip" skip(Holder::WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/web_hook/dead_letters" delete(Holder::WebHook), "Deletes the refused events." -> Done;
-    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(Holder::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
-    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(Holder::Bridge), "Queues the refused messages again." -> Done;
-    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(Holder::Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(Holder::Bridge), "Deletes the refused messages." -> Done;
+    GET "/api/v4/buffers/{name}/dead_letters" list(DeadLetterOwner::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
+    POST "/api/v4/buffers/{name}/dead_letters/resend" resend(DeadLetterOwner::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
+    POST "/api/v4/buffers/{name}/dead_letters/skip" skip(DeadLetterOwner::Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/buffers/{name}/dead_letters" delete(DeadLetterOwner::Buffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
+    GET "/api/v4/rules/{id}/dead_letters" list(DeadLetterOwner::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
+    POST "/api/v4/rules/{id}/dead_letters/resend" resend(DeadLetterOwner::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
+    POST "/api/v4/rules/{id}/dead_letters/skip" skip(DeadLetterOwner::Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/rules/{id}/dead_letters" delete(DeadLetterOwner::Rule), "Deletes the refused records of a rule." -> DeadLetterCount;
+    GET "/api/v4/web_hook/dead_letters" list(DeadLetterOwner::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
+    POST "/api/v4/web_hook/dead_letters/resend" resend(DeadLetterOwner::WebHook), "Posts the refused events again." -> Done;
+    POST "/api/v4/web_hook/dead_letters/skip" skip(DeadLetterOwner::WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/web_hook/dead_letters" delete(DeadLetterOwner::WebHook), "Deletes the refused events." -> Done;
+    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(DeadLetterOwner::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(DeadLetterOwner::Bridge), "Queues the refused messages again." -> Done;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(DeadLetterOwner::Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(DeadLetterOwner::Bridge), "Deletes the refused messages." -> Done;
 };
 
 query_table! {
-    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RefusedRecord> = |admin| local(admin, of_rule(admin, &rule), part, TEXT_CHARS_MAX).await;
-    "ResendRuleDeadLetters" Resend(rule: String) -> Changed = |admin| change(of_rule(admin, &rule), Queue::resend_dead_letters).await;
-    "DeleteRuleDeadLetters" Delete(rule: String) -> Changed = |admin| change(of_rule(admin, &rule), Queue::delete_dead_letters).await;
-    "BufferDeadLetters" ListOfBuffer(name: String, part: Part) -> Slice<RefusedRecord> =
-        |admin| local(admin, named(admin, &name).await, part, TEXT_CHARS_MAX).await;
-    "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::resend_dead_letters).await;
-    "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::delete_dead_letters).await;
-    "HeadAge" HeadAge(name: String, is_rule: bool) -> Option<u64> = |admin| with_oldest_head(admin, &name, is_rule).await.map(|(age_ms, _)| age_ms);
+    "RuleDeadLetters" List(rule: String, part: ListRange) -> ListSlice<RefusedRecord> = |admin| local_dead_letters(admin, queues_of_rule(admin, &rule), part, TEXT_CHARS_MAX).await;
+    "ResendRuleDeadLetters" Resend(rule: String) -> ChangedCount = |admin| change_each_queue(queues_of_rule(admin, &rule), Queue::resend_dead_letters).await;
+    "DeleteRuleDeadLetters" Delete(rule: String) -> ChangedCount = |admin| change_each_queue(queues_of_rule(admin, &rule), Queue::delete_dead_letters).await;
+    "BufferDeadLetters" ListOfBuffer(name: String, part: ListRange) -> ListSlice<RefusedRecord> =
+        |admin| local_dead_letters(admin, queues_by_name(admin, &name).await, part, TEXT_CHARS_MAX).await;
+    "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, &name).await, Queue::resend_dead_letters).await;
+    "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, &name).await, Queue::delete_dead_letters).await;
+    "HeadAge" HeadAge(name: String, is_rule: bool) -> Option<u64> = |admin| queue_with_oldest_record(admin, &name, is_rule).await.map(|(age_ms, _)| age_ms);
     "SkipHead" SkipHead(name: String, is_rule: bool) -> bool =
-        |admin| with_oldest_head(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.skip_head());
-    "WebHookDeadLetters" ListOfWebHook(part: Part) -> Slice<RefusedRecord> = |admin| local(admin, named(admin, WEB_HOOK).await, part, usize::MAX).await;
+        |admin| queue_with_oldest_record(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.skip_head());
+    "WebHookDeadLetters" ListOfWebHook(part: ListRange) -> ListSlice<RefusedRecord> = |admin| local_dead_letters(admin, queues_by_name(admin, WEB_HOOK).await, part, usize::MAX).await;
     /// Only release 0.3 sends this query and the following ones.
-    "ResendWebHookDeadLetters" ResendOfWebHook -> Changed = |admin| change(named(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
-    "DeleteWebHookDeadLetters" DeleteOfWebHook -> Changed = |admin| change(named(admin, WEB_HOOK).await, Queue::delete_dead_letters).await;
-    "BridgeDeadLetters" ListOfBridge(name: String, part: Part) -> Slice<RefusedRecord> =
-        |admin| local(admin, named(admin, &format!("bridge:{name}")).await, part, TEXT_CHARS_MAX).await;
+    "ResendWebHookDeadLetters" ResendOfWebHook -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
+    "DeleteWebHookDeadLetters" DeleteOfWebHook -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, WEB_HOOK).await, Queue::delete_dead_letters).await;
+    "BridgeDeadLetters" ListOfBridge(name: String, part: ListRange) -> ListSlice<RefusedRecord> =
+        |admin| local_dead_letters(admin, queues_by_name(admin, &format!("bridge:{name}")).await, part, TEXT_CHARS_MAX).await;
 }
 
-/// The kind of thing that a path names.
+/// The kind of object whose dead letters a request path names.
 #[derive(Clone, Copy)]
-enum Holder {
+enum DeadLetterOwner {
     Buffer,
     Rule,
     WebHook,
     Bridge,
 }
 
-/// Queues, each with the id of its action, if it belongs to one.
+/// A list of queues, each with the id of its action. The id is empty if the queue belongs to no action.
 type Queues = Vec<(String, Queue)>;
 
 /// The number of dead letters that a node has resent or deleted.
-type Changed = std::result::Result<usize, String>;
+type ChangedCount = std::result::Result<usize, String>;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct RefusedRecord {
@@ -93,91 +93,94 @@ struct DeadLetterCount {
     count: usize,
 }
 
-impl Holder {
-    /// Returns the nodes of a request, and the id of its rule or the name of its buffer.
-    async fn find(self, admin: &Admin, request: &Request) -> Result<(Scope, String)> {
+impl DeadLetterOwner {
+    /// Returns the nodes to query for a request, and the id of its rule or the name of its buffer.
+    async fn resolve_request(self, admin: &Admin, request: &Request) -> Result<(Scope, String)> {
         Ok(match self {
-            Holder::Buffer => {
+            DeadLetterOwner::Buffer => {
                 let name = request.path_part("name");
-                buffers::find(admin, &name).await?;
+                buffers::find_buffer(admin, &name).await?;
                 (Scope::Cluster, name)
             }
-            Holder::Rule => (Scope::Cluster, rules::find(admin, request).await?.id),
-            Holder::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
-            Holder::Bridge => {
-                (request.one_node(), format!("bridge:{}", bridges::find(admin, request).await?.name))
-            }
+            DeadLetterOwner::Rule => (Scope::Cluster, rules::find_rule(admin, request).await?.id),
+            DeadLetterOwner::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
+            DeadLetterOwner::Bridge => (
+                request.single_node_scope(),
+                format!("bridge:{}", bridges::find_bridge(admin, request).await?.name),
+            ),
         })
     }
 
-    fn answer(self, replies: Vec<(String, Changed)>) -> Result<Answer> {
+    fn answer(self, replies: Vec<(String, ChangedCount)>) -> Result<Answer> {
         let count =
-            replies.into_iter().map(|(_, count)| count).sum::<Changed>().map_err(Refusal::no_quorum)?;
+            replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
         match self {
-            Holder::Buffer | Holder::Rule => Answer::data(&DeadLetterCount { count }),
-            Holder::WebHook | Holder::Bridge => Answer::ok(),
+            DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count }),
+            DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => Answer::ok(),
         }
     }
 }
 
-async fn list(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
-    let ((nodes, name), page) = (holder.find(admin, &request).await?, request.page()?);
+async fn list(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let ((nodes, name), page) = (holder.resolve_request(admin, &request).await?, request.page()?);
     match holder {
-        Holder::Rule => {
-            Answer::list(&paging::collect(admin, nodes, page, |part| List(name.clone(), part)).await?, page)
+        DeadLetterOwner::Rule => Answer::list(
+            &paging::collect_page(admin, nodes, page, |part| List(name.clone(), part)).await?,
+            page,
+        ),
+        DeadLetterOwner::WebHook => {
+            Answer::cluster_list(&paging::collect_page(admin, nodes, page, ListOfWebHook).await?, page)
         }
-        Holder::WebHook => {
-            Answer::cluster_list(&paging::collect(admin, nodes, page, ListOfWebHook).await?, page)
-        }
-        Holder::Buffer | Holder::Bridge => Answer::list(
-            &paging::collect(admin, nodes, page, |part| ListOfBuffer(name.clone(), part)).await?,
+        DeadLetterOwner::Buffer | DeadLetterOwner::Bridge => Answer::list(
+            &paging::collect_page(admin, nodes, page, |part| ListOfBuffer(name.clone(), part)).await?,
             page,
         ),
     }
 }
 
-async fn resend(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
-    let (nodes, name) = holder.find(admin, &request).await?;
+async fn resend(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let (nodes, name) = holder.resolve_request(admin, &request).await?;
     holder.answer(match holder {
-        Holder::Rule => query::all(admin, nodes, Resend(name)).await?,
-        _ => query::all(admin, nodes, ResendOfBuffer(name)).await?,
+        DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Resend(name)).await?,
+        _ => query::ask_scope(admin, nodes, ResendOfBuffer(name)).await?,
     })
 }
 
-async fn delete(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
-    let (nodes, name) = holder.find(admin, &request).await?;
+async fn delete(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let (nodes, name) = holder.resolve_request(admin, &request).await?;
     holder.answer(match holder {
-        Holder::Rule => query::all(admin, nodes, Delete(name)).await?,
-        _ => query::all(admin, nodes, DeleteOfBuffer(name)).await?,
+        DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
+        _ => query::ask_scope(admin, nodes, DeleteOfBuffer(name)).await?,
     })
 }
 
-/// Skips one record in all. The heads of the other nodes and actions may be good records.
-async fn skip(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
-    let ((nodes, name), is_rule) = (holder.find(admin, &request).await?, matches!(holder, Holder::Rule));
-    let ages = query::all(admin, nodes, HeadAge(name.clone(), is_rule)).await?;
+/// Turns only the oldest waiting record into a dead letter. The first records of other nodes and actions may be valid.
+async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
+    let ((nodes, name), is_rule) =
+        (holder.resolve_request(admin, &request).await?, matches!(holder, DeadLetterOwner::Rule));
+    let ages = query::ask_scope(admin, nodes, HeadAge(name.clone(), is_rule)).await?;
     let has_skipped = match ages.into_iter().filter_map(|(node, age_ms)| Some((age_ms?, node))).max() {
-        Some((_, node)) => query::one(admin, Scope::Node(node), SkipHead(name, is_rule)).await?,
+        Some((_, node)) => query::ask_one(admin, Scope::Node(node), SkipHead(name, is_rule)).await?,
         None => false,
     };
     Answer::data(&DeadLetterCount { count: has_skipped.into() })
 }
 
-/// Returns the queue of a rule or a name whose first record is the oldest, with the age of that record.
-async fn with_oldest_head(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
-    let queues = if is_rule { of_rule(admin, name) } else { named(admin, name).await };
+/// Among the queues of a rule or buffer, returns the queue whose first record is the oldest, and the age of that record.
+async fn queue_with_oldest_record(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
+    let queues = if is_rule { queues_of_rule(admin, name) } else { queues_by_name(admin, name).await };
     queues
         .into_iter()
         .filter_map(|(_, queue)| Some((queue.head_age_ms()?, queue)))
         .max_by_key(|(age_ms, _)| *age_ms)
 }
 
-fn of_rule(admin: &Admin, rule: &str) -> Queues {
+fn queues_of_rule(admin: &Admin, rule: &str) -> Queues {
     admin.integration.engine.queues(rule)
 }
 
 /// Returns the queue with this name, if this node has it.
-async fn named(admin: &Admin, name: &str) -> Queues {
+async fn queues_by_name(admin: &Admin, name: &str) -> Queues {
     let Integration { engine, web_hook, bridges, .. } = &*admin.integration;
     let of_statement = |rule| engine.queues(rule).into_iter().find(|(action, _)| action.is_empty());
     if let Some(found) = name.strip_prefix(integration::engine::SQL_BUFFER).and_then(of_statement) {
@@ -196,7 +199,7 @@ async fn named(admin: &Admin, name: &str) -> Queues {
     )
 }
 
-async fn change(queues: Queues, change: impl AsyncFn(&Queue) -> Changed) -> Changed {
+async fn change_each_queue(queues: Queues, change: impl AsyncFn(&Queue) -> ChangedCount) -> ChangedCount {
     let mut count = 0;
     for (_, queue) in queues {
         count += change(&queue).await?;
@@ -204,10 +207,16 @@ async fn change(queues: Queues, change: impl AsyncFn(&Queue) -> Changed) -> Chan
     Ok(count)
 }
 
-async fn local(admin: &Admin, queues: Queues, part: Part, chars_max: usize) -> Slice<RefusedRecord> {
+async fn local_dead_letters(
+    admin: &Admin,
+    queues: Queues,
+    part: ListRange,
+    chars_max: usize,
+) -> ListSlice<RefusedRecord> {
     let (mut page, mut count) = (Vec::new(), 0);
     for (action, queue) in &queues {
-        // After a queue that has given only a part, the next query goes on there.
+        // If an earlier queue has returned only some of its dead letters, take none here: the next query continues in that
+        // queue.
         let (skip, limit) = (part.skip + page.len())
             .checked_sub(count)
             .map_or((0, 0), |skip| (skip, part.limit - page.len()));
@@ -230,5 +239,5 @@ async fn local(admin: &Admin, queues: Queues, part: Part, chars_max: usize) -> S
             payload,
         }
     });
-    Slice::new(items.collect(), count, part)
+    ListSlice::new(items.collect(), count, part)
 }

@@ -1,11 +1,11 @@
-//! Messages that wait for the time at which they are published.
+//! Delayed messages, which wait for their publish time.
 
-use broker::replicated::CopyQuery;
+use broker::replicated::DelayedCopyQuery;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::paging::{self, Part, Slice};
+use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
@@ -17,7 +17,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Delayed" ListDelayed(part: Part) -> Slice<DelayedMessage> = |admin| local_delayed(&admin.node, part).await;
+    "Delayed" ListDelayed(part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, part).await;
     "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &key).await;
 }
 
@@ -39,7 +39,7 @@ pub struct DelayedMessage {
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::cluster_list(&paging::collect(admin, Scope::Cluster, page, ListDelayed).await?, page)
+    Answer::cluster_list(&paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await?, page)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -50,11 +50,11 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::ok_if(is_deleted, unknown)
 }
 
-async fn local_delayed(node: &Node, part: Part) -> Slice<DelayedMessage> {
+async fn local_delayed(node: &Node, part: ListRange) -> ListSlice<DelayedMessage> {
     let (delayed, name) = (node.shared.delayed.clone(), node.name.clone());
     // The messages are read from the disk, which may be slow.
     let read = tokio::task::spawn_blocking(move || {
-        let messages = delayed.waiting(part.skip, part.limit).unwrap_or_else(|error| {
+        let messages = delayed.list_waiting(part.skip, part.limit).unwrap_or_else(|error| {
             tracing::error!(%error, "delayed messages cannot be read");
             Vec::new()
         });
@@ -66,13 +66,13 @@ async fn local_delayed(node: &Node, part: Part) -> Slice<DelayedMessage> {
                 qos: view.qos as u8,
                 size: view.payload.len(),
                 publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
-                at: node::delayed::due(key).0,
+                at: node::delayed::due_time(key).0,
             }
         };
         messages.into_iter().map(message).collect()
     });
     let count = usize::try_from(node.shared.delayed.count()).unwrap_or(usize::MAX);
-    Slice::new(read.await.unwrap_or_default(), count, part)
+    ListSlice::new(read.await.unwrap_or_default(), count, part)
 }
 
 async fn delete_local_delayed(node: &Node, key: &str) -> bool {
@@ -81,8 +81,9 @@ async fn delete_local_delayed(node: &Node, key: &str) -> bool {
     let deleted = tokio::task::spawn_blocking(move || delayed.delete(key));
     let is_deleted = matches!(deleted.await, Ok(Ok(true)));
     if is_deleted {
-        // Without a quorum the copy is removed later.
-        let removed = node::delayed::copies::query(&node.shards[0], CopyQuery::Remove(vec![key]));
+        // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
+        let removed =
+            node::delayed::copies::query_replica(&node.shards[0], DelayedCopyQuery::Remove(vec![key]));
         let _ = tokio::time::timeout(node::delayed::LOG_LIMIT, removed).await;
     }
     is_deleted

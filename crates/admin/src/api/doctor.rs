@@ -1,4 +1,4 @@
-//! `cluster doctor`: the examination of connections, and the findings that only a running node has.
+//! `cluster doctor`: the diagnosis of connections between nodes, and the checks that need a running node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     let targets = match target {
         Some(target) => vec![target],
         None => {
-            let status = admin.node.status().await;
+            let status = admin.node.cluster_status().await;
             let all = status.running_nodes.into_iter().chain(status.stopped_nodes);
             all.filter(|node| *node != admin.node.name).collect()
         }
@@ -33,7 +33,8 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         protocol: VERSION_MIN..=VERSION_MAX,
         certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
     };
-    let mut findings = doctor::examine(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
+    let mut findings =
+        doctor::diagnose_connections(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
     findings.extend(missing_lanes(admin, &targets).await);
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
@@ -43,7 +44,8 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings
 }
 
-/// A finding for each way in which strangers get into a member. This node's own are listed also if their alarms were cleared.
+/// Returns a finding for each setting that admits unauthenticated clients. Includes this node's even if the alarm was
+/// cleared.
 async fn access_warnings(admin: &Admin) -> Vec<Finding> {
     let exposures = admin.node.settings().exposures();
     let own = exposures.into_iter().map(|it| (admin.node.name.clone(), exposures::alarm_name(&it), it.text));
@@ -66,9 +68,9 @@ async fn access_warnings(admin: &Admin) -> Vec<Finding> {
     all.into_iter().map(finding).collect()
 }
 
-/// A finding for each problem of a member. The examination of the connections explains the members that are down.
+/// Returns a finding for each problem of a member. Members that are down are left to the connection checks.
 async fn problem_findings(admin: &Admin) -> Vec<Finding> {
-    let stopped = admin.node.status().await.stopped_nodes;
+    let stopped = admin.node.cluster_status().await.stopped_nodes;
     let mut problems = problems(admin).await;
     problems.retain(|problem| !(problem.name == NO_ANSWER && stopped.contains(&problem.node)));
     problems.sort_by(|a, b| a.node.cmp(&b.node));
@@ -82,7 +84,7 @@ async fn problem_findings(admin: &Admin) -> Vec<Finding> {
     problems.into_iter().map(finding).collect()
 }
 
-/// A finding for each of these members that runs as two processes.
+/// Returns a finding for each of `nodes` that runs as two processes.
 async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
     let duplicates = admin.node.control.ask(|reply| ControlCommand::DuplicateNodes { nodes, reply });
     let finding = |node| Finding {
@@ -95,7 +97,7 @@ async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
     duplicates.await.unwrap_or_default().into_iter().map(finding).collect()
 }
 
-/// A finding for each of these members to which this node has no data lane.
+/// Returns a finding for each of `nodes` to which this node has no data connection (lane).
 async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
     let unreached = admin.node.control.ask(ControlCommand::UnreachedNodes).await.unwrap_or_default();
     let finding = |node| Finding {
@@ -120,17 +122,17 @@ async fn rack_finding(admin: &Admin) -> Option<Finding> {
     })
 }
 
-/// The state of automatic discovery. `None` if nodes are joined by hand.
+/// Returns a finding about the state of automatic discovery. `None` if nodes are joined manually.
 async fn discovery_finding(admin: &Admin) -> Option<Finding> {
     let strategy = discovery_strategy(&admin.node);
     if strategy == "manual" {
         return None;
     }
     let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
-    let is_on = switch == cluster::Discovery::On;
-    let is_alone = admin.node.status().await.running_nodes.len() < 2;
+    let is_on = switch == cluster::DiscoveryMode::On;
+    let is_alone = admin.node.cluster_status().await.running_nodes.len() < 2;
     let (result, found, advice) = match admin.discovery.last_answer().filter(|_| is_on) {
-        None if switch == cluster::Discovery::OffUntilStart => (
+        None if switch == cluster::DiscoveryMode::OffUntilStart => (
             Verdict::Skipped,
             format!("{strategy} rests until the next start, because this node left its cluster"),
             "`emqx_ctl cluster discovery on`, or a join, ends that at once",

@@ -3,43 +3,43 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use node::Phase;
+use node::LifecyclePhase;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::coordinator::{self, ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE, ReadReport};
-use super::nodes::{ReadBroker, why_closed};
-use crate::draining::options::{EvacuationOptions, Fields, Options, RebalanceOptions};
+use super::nodes::{ReadBroker, unavailable_reason};
+use crate::draining::options::{EvacuationOptions, OptionFields, Options, RebalanceOptions};
 use crate::draining::progress::Progress;
 use crate::rest::query::{self, Query};
-use crate::rest::schema::{Bare, Text};
+use crate::rest::schema::{Text, Unwrapped};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table, query_table, silent};
 use crate::state::Admin;
 
-/// Time limit for a start or stop on another node, which queries further nodes up to five times.
+/// Time limit for a start or stop request to another node, which itself queries other nodes up to five times.
 const CHANGE_LIMIT: Duration = query::TIMEOUT.saturating_mul(6);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/load_rebalance/availability_check" availability, "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops." -> Text;
-    GET "/api/v4/load_rebalance/status" status, "Returns the progress of this node if it is evacuated or is a donor." -> Bare<Status>;
-    GET "/api/v4/load_rebalance/{node}/status" status, "Returns the progress of a node if it is evacuated or is a donor." -> Bare<Status>;
-    GET "/api/v4/load_rebalance/global_status" global_status, "Lists the evacuations and rebalances of the cluster." -> Bare<GlobalStatus>;
+    GET "/api/v4/load_rebalance/status" status, "Returns the progress of this node if it is evacuated or is a donor." -> Unwrapped<Status>;
+    GET "/api/v4/load_rebalance/{node}/status" status, "Returns the progress of a node if it is evacuated or is a donor." -> Unwrapped<Status>;
+    GET "/api/v4/load_rebalance/global_status" global_status, "Lists the evacuations and rebalances of the cluster." -> Unwrapped<GlobalStatus>;
     POST "/api/v4/load_rebalance/{node}/evacuation/start" start(StartEvacuation), "Moves all clients and sessions of a node to others. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, redirect_to, migrate_to." (EvacuationOptions) -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/evacuation/stop" change(StopEvacuation), "Ends the evacuation of a node, which then takes clients again." -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/start" start(StartRebalance), "Starts a rebalance that this node coordinates. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, nodes, abs_conn_threshold, rel_conn_threshold, abs_sess_threshold, rel_sess_threshold." (RebalanceOptions) -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/stop" change(StopRebalance), "Ends the rebalance of which the node is the coordinator or a donor." -> Vec<Value>;
-    GET "/api/v4/node_eviction/status" eviction_status, "Returns whether this node gives clients away, and how many it has." -> Bare<EvictionStatus>;
+    GET "/api/v4/node_eviction/status" eviction_status, "Returns whether this node gives clients away, and how many it has." -> Unwrapped<EvictionStatus>;
 };
 
-/// The error is the message of a refusal.
-type Changed = std::result::Result<(), String>;
+/// The result of starting or stopping an evacuation or a rebalance. The error is the message for the API answer.
+type StartStopResult = std::result::Result<(), String>;
 
 query_table! {
-    "StartEvacuation" StartEvacuation(fields: Fields) -> Changed = |admin| start_evacuation(admin, &fields).await;
-    "StopEvacuation" StopEvacuation -> Changed = |admin| stop_evacuation(admin).await;
-    "StartRebalance" StartRebalance(fields: Fields) -> Changed = |admin| start_rebalance(admin, &fields).await;
-    "StopRebalance" StopRebalance -> Changed = |admin| stop_rebalance(admin).await;
+    "StartEvacuation" StartEvacuation(fields: OptionFields) -> StartStopResult = |admin| start_evacuation(admin, &fields).await;
+    "StopEvacuation" StopEvacuation -> StartStopResult = |admin| stop_evacuation(admin).await;
+    "StartRebalance" StartRebalance(fields: OptionFields) -> StartStopResult = |admin| start_rebalance(admin, &fields).await;
+    "StopRebalance" StopRebalance -> StartStopResult = |admin| stop_rebalance(admin).await;
     "StopCoordinator" StopCoordinator -> bool = |admin| coordinator::stop(admin).await;
 }
 
@@ -82,7 +82,7 @@ pub struct EvictionStats {
 }
 
 async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
-    Ok(match why_closed(&admin.node) {
+    Ok(match unavailable_reason(&admin.node) {
         Some(reason) => Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not available: {reason}\n")),
         None => Answer::Text(StatusCode::OK, "available\n".into()),
     })
@@ -90,37 +90,45 @@ async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let report = ask_node(admin, &request, query::TIMEOUT, ReadReport).await?;
-    bare(match report.and_then(|report| report.as_donor) {
-        Some(progress) => Status::Enabled { process: progress.process().into(), progress: progress.into() },
+    unwrapped_json(match report.and_then(|report| report.as_donor) {
+        Some(progress) => {
+            Status::Enabled { process: progress.process_name().into(), progress: progress.into() }
+        }
         None => Status::Disabled,
     })
 }
 
 async fn global_status(admin: &Admin, _: Request) -> Result<Answer> {
     let mut all = GlobalStatus::default();
-    for (node, report) in coordinator::reports(admin).await {
+    for (node, report) in coordinator::collect_load_reports(admin).await {
         let with_node = |progress| Progress { node: Some(node.clone()), ..progress };
         all.evacuations.extend(report.as_donor.filter(|it| it.rebalance.is_none()).map(with_node));
         all.rebalances.extend(report.as_coordinator.map(with_node));
     }
-    bare(GlobalStatus { silent: silent::noted(), ..all })
+    unwrapped_json(GlobalStatus { silent: silent::recorded_nodes(), ..all })
 }
 
 async fn eviction_status(admin: &Admin, _: Request) -> Result<Answer> {
     let load = admin.donor.load().await;
     let stats = EvictionStats { connections: load.connections, sessions: load.sessions() };
-    bare(admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }))
+    unwrapped_json(
+        admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }),
+    )
 }
 
-async fn start<Q: Query<Reply = Changed>>(
+async fn start<Q: Query<Reply = StartStopResult>>(
     admin: &Admin,
-    query: fn(Fields) -> Q,
+    query: fn(OptionFields) -> Q,
     request: Request,
 ) -> Result<Answer> {
     change(admin, query(request.body().map_err(bad_request)?), request).await
 }
 
-async fn change(admin: &Admin, query: impl Query<Reply = Changed>, request: Request) -> Result<Answer> {
+async fn change(
+    admin: &Admin,
+    query: impl Query<Reply = StartStopResult>,
+    request: Request,
+) -> Result<Answer> {
     let reply = ask_node(admin, &request, CHANGE_LIMIT, query).await?;
     let changed =
         reply.unwrap_or_else(|| Err(format!("{} runs an earlier release", request.path_part("node"))));
@@ -133,32 +141,32 @@ async fn change(admin: &Admin, query: impl Query<Reply = Changed>, request: Requ
     Answer::data(&json!([]))
 }
 
-/// Queries the node in the path. `None` if it runs an earlier release.
+/// Queries the node that the request path names. `None` if that node runs an earlier release.
 async fn ask_node<Q: Query>(
     admin: &Admin,
     request: &Request,
     limit: Duration,
     query: Q,
 ) -> Result<Option<Q::Reply>> {
-    if !query::one(admin, request.one_node(), ReadBroker).await.map_err(bad_request)?.can_drain {
+    if !query::ask_one(admin, request.single_node_scope(), ReadBroker).await.map_err(bad_request)?.can_drain {
         return Ok(None);
     }
-    match query::try_all(admin, request.one_node(), limit, query).await.map_err(bad_request)?.pop() {
+    match query::try_all(admin, request.single_node_scope(), limit, query).await.map_err(bad_request)?.pop() {
         Some((_, Ok(reply))) => Ok(Some(reply)),
         _ => Err(bad_request(Refusal::node_down(&request.path_part("node")))),
     }
 }
 
-/// All refusals of these paths have one number in EMQX.
+/// Sets the error code 400, which EMQX uses for all errors of these endpoints.
 fn bad_request(refusal: Refusal) -> Refusal {
     Refusal { code: Code::BadRequest, ..refusal }
 }
 
-fn bare(document: impl Serialize) -> Result<Answer> {
+fn unwrapped_json(document: impl Serialize) -> Result<Answer> {
     Ok(Answer::Json(json!(document).to_string().into_bytes()))
 }
 
-async fn start_evacuation(admin: &Admin, fields: &Fields) -> Changed {
+async fn start_evacuation(admin: &Admin, fields: &OptionFields) -> StartStopResult {
     let options = EvacuationOptions::parse(fields)?;
     check_idle(admin)?;
     if options.migrate_to.contains(&admin.node.name) {
@@ -169,7 +177,7 @@ async fn start_evacuation(admin: &Admin, fields: &Fields) -> Changed {
     if has_begun { Ok(()) } else { Err(ALREADY_STARTED.into()) }
 }
 
-async fn stop_evacuation(admin: &Admin) -> Changed {
+async fn stop_evacuation(admin: &Admin) -> StartStopResult {
     match admin.donor.stop_evacuation().await {
         Ok(true) => Ok(()),
         Ok(false) => Err(NOT_STARTED.into()),
@@ -177,29 +185,29 @@ async fn stop_evacuation(admin: &Admin) -> Changed {
     }
 }
 
-async fn start_rebalance(admin: &Admin, fields: &Fields) -> Changed {
+async fn start_rebalance(admin: &Admin, fields: &OptionFields) -> StartStopResult {
     let options = RebalanceOptions::parse(fields)?;
     check_idle(admin)?;
     coordinator::start(admin, options).await
 }
 
-async fn stop_rebalance(admin: &Admin) -> Changed {
+async fn stop_rebalance(admin: &Admin) -> StartStopResult {
     if !coordinator::stop(admin).await {
         let (id, coordinator) = admin.donor.rebalance().ok_or(NOT_STARTED)?;
-        // A donor does not depend on the answer. Without this donor the next round ends the rebalance.
+        // The donor does not depend on the coordinator's answer: once the donor has left, the next round ends the rebalance.
         query::send(&admin.node, &coordinator, query::TIMEOUT, &StopCoordinator).await;
-        admin.donor.release(id);
+        admin.donor.leave_rebalance(id);
     }
     Ok(())
 }
 
-fn check_idle(admin: &Admin) -> Changed {
+fn check_idle(admin: &Admin) -> StartStopResult {
     match admin.node.phase() {
         _ if admin.donor.progress().is_some() || admin.rebalance.borrow().is_some() => {
             Err(ALREADY_STARTED.into())
         }
-        Phase::Starting => Err("the node has not finished its start".into()),
-        Phase::Stopping => Err("the node stops".into()),
-        Phase::Running => Ok(()),
+        LifecyclePhase::Starting => Err("the node has not finished its start".into()),
+        LifecyclePhase::Stopping => Err("the node stops".into()),
+        LifecyclePhase::Running => Ok(()),
     }
 }

@@ -48,21 +48,22 @@ struct DropShare {
 }
 
 async fn drops(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadDrops).await?.into_iter();
+    let all = query::ask_scope(admin, request.scope(), ReadDrops).await?.into_iter();
     Answer::of_cluster(&all.map(|(node, drops)| DropsOfNode { node, drops }).collect::<Vec<_>>())
 }
 
 async fn local_drops(admin: &Admin) -> Vec<DropCount> {
     let stats = admin.metrics.sample().await.stats;
     let count = |reason: DropReason| {
-        let record = admin.node.drops.record(reason);
-        let worst = record.last_episode.worst().into_iter();
+        let record = admin.node.drops.stats_for(reason);
+        let worst = record.last_episode.top_clients().into_iter();
         let worst = worst.map(|(name, count)| DropShare { name: name.to_owned(), count }).collect();
-        let (clients, peers) = if reason.names_nodes() { (Vec::new(), worst) } else { (worst, Vec::new()) };
+        let (clients, peers) =
+            if reason.is_counted_by_node() { (Vec::new(), worst) } else { (worst, Vec::new()) };
         DropCount {
-            reason: reason.word().to_owned(),
+            reason: reason.short_name().to_owned(),
             text: reason.text().to_owned(),
-            count: reason.counted_in(&stats).unwrap_or(record.total),
+            count: reason.count_from_stats(&stats).unwrap_or(record.total),
             alarm: Some(reason.alarm().to_owned()).filter(|alarm| !alarm.is_empty()),
             last_at: record.last_at,
             clients,

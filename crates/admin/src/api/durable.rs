@@ -19,9 +19,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "DurableSessions" CountStored -> StoredSessions = |admin| stored_sessions(&admin.node).await;
-    "AdoptSessions" Adopt -> (usize, bool) = |admin| adopt_local(&admin.node).await;
+    "AdoptSessions" Adopt -> (usize, bool) = |admin| replicate_local_sessions(&admin.node).await;
     /// The reply is false if the node was not waiting for its seeds.
-    "FoundLog" Found -> bool = |admin| replica::ask(&admin.node.shards, ReplicaMessage::Found).await == Some(true);
+    "FoundLog" Found -> bool = |admin| replica::ask_replica(&admin.node.shards, ReplicaMessage::Found).await == Some(true);
 }
 
 /// The progress of the replication of persistent sessions to a quorum of disks.
@@ -50,30 +50,30 @@ pub struct NodeDurable {
 }
 
 async fn durable_sessions(admin: &Admin, _: Request) -> Result<Answer> {
-    let all = query::all(admin, Scope::Cluster, CountStored).await?.into_iter();
+    let all = query::ask_scope(admin, Scope::Cluster, CountStored).await?.into_iter();
     Answer::of_cluster(&all.map(|(node, sessions)| NodeDurable { node, sessions }).collect::<Vec<_>>())
 }
 
 async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {
-    let all = query::cluster(admin, Adopt).await?;
-    // A member may have stopped after its reply.
-    silent::note(admin.node.status().await.stopped_nodes);
+    let all = query::ask_cluster(admin, Adopt).await?;
+    // Also report stopped members as missing: a member may have stopped after its reply.
+    silent::record_nodes(admin.node.cluster_status().await.stopped_nodes);
     Answer::data(&Adoption {
         left: all.iter().map(|(left, _)| *left as u64).sum(),
         has_quorum: all.iter().all(|(_, has_quorum)| *has_quorum),
-        silent: silent::noted(),
+        silent: silent::recorded_nodes(),
     })
 }
 
-/// Returns the number of sessions that are not replicated yet, and whether this node has a quorum.
-async fn adopt_local(node: &Node) -> (usize, bool) {
-    let left = replica::hand_over::adopt_all(&node.shards).await;
+/// Starts to replicate all persistent sessions of this node. Returns the number left, and whether there is a quorum.
+async fn replicate_local_sessions(node: &Node) -> (usize, bool) {
+    let left = replica::hand_over::replicate_all_sessions(&node.shards).await;
     (left, stored_sessions(node).await.replica.is_some_and(|replica| replica.has_quorum))
 }
 
 async fn found(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&Founding {
-        founded: query::cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)),
+        founded: query::ask_cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)),
     })
 }
 

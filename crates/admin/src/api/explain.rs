@@ -1,11 +1,11 @@
-//! Explains whether a client may connect, publish or subscribe. The code that decides for real clients is asked, without changes
-//! of its counters and caches.
+//! Explains whether a client may connect, publish or subscribe. It runs the same checks as for real clients, but does not
+//! change their counters and caches.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use auth::{AclRequest, ClientProfile, LoginRequest, Source, Step};
+use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure};
 use config::Zone;
@@ -28,19 +28,19 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Explain" Explain(attempt: Attempt) -> Explanation = |admin| explain_here(&admin.node, &attempt).await;
+    "Explain" Explain(attempt: ClientAttempt) -> Explanation = |admin| explain_here(&admin.node, &attempt).await;
 }
 
-/// Something that a client tries to do.
+/// A connect, publish or subscribe attempt of a client, whose outcome is to be explained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
-    pub action: Attempted,
+pub struct ClientAttempt {
+    pub action: AttemptedAction,
     pub clientid: Option<String>,
     pub username: Option<String>,
     pub ip_address: Option<IpAddr>,
-    /// Name of the zone; `None` is that of the first listener.
+    /// Name of the zone; `None` selects the zone of the first listener.
     pub zone: Option<String>,
-    /// Topic name or filter. Empty for a login.
+    /// Topic name or filter. Empty for a connect attempt.
     pub topic: String,
     pub qos: u8,
     pub retain: bool,
@@ -48,7 +48,7 @@ pub struct Attempt {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Attempted {
+pub enum AttemptedAction {
     Connect,
     Publish,
     Subscribe,
@@ -76,28 +76,28 @@ pub struct StepJson {
     pub text: String,
 }
 
-impl Attempt {
-    fn of(request: &Request) -> Result<Attempt> {
+impl ClientAttempt {
+    fn from_request(request: &Request) -> Result<ClientAttempt> {
         let text = |name: &str| request.query(name).filter(|text| !text.is_empty()).map(str::to_owned);
         let missing = |name: &str| {
             Refusal::new(Code::MissingParameter, "missing_parameter", format!("missing field `{name}`"))
         };
         let action = match request.query("action").ok_or_else(|| missing("action"))? {
-            "connect" => Attempted::Connect,
-            "publish" => Attempted::Publish,
-            "subscribe" => Attempted::Subscribe,
+            "connect" => AttemptedAction::Connect,
+            "publish" => AttemptedAction::Publish,
+            "subscribe" => AttemptedAction::Subscribe,
             _ => return Err(Refusal::bad_parameter("action is connect, publish or subscribe")),
         };
         let topic = text("topic");
-        if topic.is_none() && action != Attempted::Connect {
+        if topic.is_none() && action != AttemptedAction::Connect {
             return Err(missing("topic"));
         }
         let address = |text: String| {
             text.parse().map_err(|_| Refusal::bad_parameter(format!("{text} is not an IP address")))
         };
-        let qos = request.number("qos")?.unwrap_or(0);
+        let qos = request.query_number("qos")?.unwrap_or(0);
         let qos = u8::try_from(qos).ok().filter(|qos| QoS::from_bits(*qos).is_some());
-        Ok(Attempt {
+        Ok(ClientAttempt {
             action,
             clientid: text("clientid"),
             username: text("username"),
@@ -110,12 +110,13 @@ impl Attempt {
     }
 }
 
-/// Explains the decision of the node that has the client's session, or of this one.
+/// Explains the decision of the node that has the client's session. Without a session, this node decides.
 async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
-    let (mut attempt, mut scope) = (Attempt::of(&request)?, Scope::ThisNode);
+    let (mut attempt, mut scope) = (ClientAttempt::from_request(&request)?, Scope::ThisNode);
     if let Some(id) = &attempt.clientid {
         let query = |part| ListClients(Some(id.clone()), None, part);
-        let mut found = paging::collect(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
+        let mut found =
+            paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
         if let Some(client) = found.items.pop() {
             attempt.username = attempt.username.or(client.username);
             attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
@@ -123,21 +124,21 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
             scope = Scope::Node(client.node);
         }
     }
-    Answer::data(&query::one(admin, scope, Explain(attempt)).await?)
+    Answer::data(&query::ask_one(admin, scope, Explain(attempt)).await?)
 }
 
 /// Explains the decision of this node, whose `acl.conf` may differ from those of others.
-async fn explain_here(node: &Node, attempt: &Attempt) -> Explanation {
-    let zone = zone(node, attempt.zone.as_deref());
+async fn explain_here(node: &Node, attempt: &ClientAttempt) -> Explanation {
+    let zone = find_zone(node, attempt.zone.as_deref());
     let steps = match attempt.action {
-        Attempted::Connect => explain_connect(node, attempt, &zone),
-        Attempted::Publish => explain_publish(node, attempt, &zone).await,
-        Attempted::Subscribe => explain_subscribe(node, attempt, &zone).await,
+        AttemptedAction::Connect => explain_connect(node, attempt, &zone),
+        AttemptedAction::Publish => explain_publish(node, attempt, &zone).await,
+        AttemptedAction::Subscribe => explain_subscribe(node, attempt, &zone).await,
     };
-    // The first refusal ends the attempt.
+    // The first step that denies the attempt is decisive.
     let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
     let decisive = refusal.or_else(|| steps.iter().rposition(|step| step.verdict.is_some()));
-    let json = |step: &Step| StepJson {
+    let json = |step: &DecisionStep| StepJson {
         source: step.source.word().to_owned(),
         result: match step.verdict {
             Some(Verdict::Allow) => "allow",
@@ -154,27 +155,30 @@ async fn explain_here(node: &Node, attempt: &Attempt) -> Explanation {
     }
 }
 
-/// Returns the zone of that name, or the one of the first listener.
-fn zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
-    let zones = || node.listeners.each().map(|(listener, _)| listener.zone.clone());
+/// Returns the zone with this name, or else the zone of the first listener.
+fn find_zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
+    let zones = || node.listeners.all_with_status().map(|(listener, _)| listener.zone.clone());
     let named = zones().find(|zone| Some(zone.name.as_str()) == name);
     named.or_else(|| zones().next()).unwrap_or_default()
 }
 
-fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let username = attempt.username.as_deref();
     let named = if zone.use_username_as_clientid { username } else { None };
     let client_id = named.or(attempt.clientid.as_deref()).map(str::to_owned);
     let client_id = client_id.unwrap_or_else(|| broker::assigned_client_id(0));
     let mut steps = Vec::new();
     if node.shared.is_closed.load(Ordering::Acquire) {
-        steps.push(deny(Source::Node, "The node has not finished joining its cluster."));
+        steps.push(deny_step(DecisionSource::Node, "The node has not finished joining its cluster."));
     }
     if matches!(node.availability(), node::Availability::Refusing { .. }) {
-        steps.push(deny(Source::Node, "The node gives its clients to other nodes, and takes no new ones."));
+        steps.push(deny_step(
+            DecisionSource::Node,
+            "The node gives its clients to other nodes, and takes no new ones.",
+        ));
     }
     if node.shared.memory.pressure() >= Pressure::Admission {
-        steps.push(deny(Source::Node, "The node is short of memory, and takes no new clients."));
+        steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
     }
     let request = LoginRequest {
         client_id: &client_id,
@@ -206,20 +210,20 @@ fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step
         client_id: client_id.clone(),
         assigned: attempt.clientid.is_none(),
         peer: address(attempt),
-        listener: broker::Endpoint::named(""),
+        listener: broker::Endpoint::from_listener_id(""),
         zone: zone.clone(),
         grant: None,
         proof: None,
         will_verdict: None,
     };
-    steps.push(limits(broker::acceptable(&connect, &info), zone));
+    steps.push(zone_limits_step(broker::validate_connect(&connect, &info), zone));
     steps
 }
 
-async fn explain_publish(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
-    let mut steps = vec![limits(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
-    // A delayed message needs permission for both topics.
+    let mut steps = vec![zone_limits_step(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
+    // A delayed message needs permission for both its `$delayed` topic and its target topic.
     let delayed = broker::delayed_target(&attempt.topic).filter(|_| node.settings().modules.delayed);
     let topics = [Some(attempt.topic.as_str()), delayed].into_iter().flatten();
     let operation = Operation::Publish { qos, retain: attempt.retain };
@@ -228,10 +232,10 @@ async fn explain_publish(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Ve
     steps
 }
 
-async fn explain_subscribe(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let subscribed = broker::check_filter(&attempt.topic, zone);
     let filter = subscribed.as_ref().map(|subscribed| subscribed.filter().to_owned());
-    let mut steps = vec![limits(subscribed.map(drop), zone)];
+    let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
     if let Ok(filter) = filter {
         let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
         steps.extend(explain_acl(node, attempt, vec![(operation, filter)], zone).await);
@@ -241,13 +245,13 @@ async fn explain_subscribe(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> 
 
 async fn explain_acl(
     node: &Node,
-    attempt: &Attempt,
+    attempt: &ClientAttempt,
     wanted: Vec<(Operation, String)>,
     zone: &Arc<Zone>,
-) -> Vec<Step> {
+) -> Vec<DecisionStep> {
     if !zone.enable_acl {
         let text = format!("enable_acl is off in the zone {}: everything is allowed.", zone.name);
-        return vec![Step { source: Source::Zone, verdict: Some(Verdict::Allow), text }];
+        return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
     }
     let id = attempt.clientid.clone().unwrap_or_default();
     let login = node.ask_home(&id, |reply| ClientCommand::Login { client: id.clone(), reply }).await;
@@ -265,24 +269,24 @@ async fn explain_acl(
     node.shared.access_control.explain_acl(query, grant).await
 }
 
-/// Returns the address of the client. Rules for single addresses do not match an unknown one.
-fn address(attempt: &Attempt) -> SocketAddr {
+/// Returns the address of the client, or `0.0.0.0` if it is unknown. Rules for single addresses then do not match.
+fn address(attempt: &ClientAttempt) -> SocketAddr {
     SocketAddr::new(attempt.ip_address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), 0)
 }
 
-fn deny(source: Source, text: &str) -> Step {
-    Step { source, verdict: Some(Verdict::Deny), text: text.to_owned() }
+fn deny_step(source: DecisionSource, text: &str) -> DecisionStep {
+    DecisionStep { source, verdict: Some(Verdict::Deny), text: text.to_owned() }
 }
 
-/// Returns the step for the limits of a zone.
-fn limits(checked: std::result::Result<(), Reason>, zone: &Zone) -> Step {
+/// Returns the explanation step for the result of checking the limits of a zone.
+fn zone_limits_step(checked: std::result::Result<(), Reason>, zone: &Zone) -> DecisionStep {
     let Err(reason) = checked else {
         let text = format!("It is within the limits of the zone {}.", zone.name);
-        return Step { source: Source::Zone, verdict: None, text };
+        return DecisionStep { source: DecisionSource::Zone, verdict: None, text };
     };
     let name = &zone.name;
-    deny(
-        Source::Zone,
+    deny_step(
+        DecisionSource::Zone,
         &match reason {
             Reason::QosNotSupported => {
                 format!("max_qos_allowed of the zone {name} is {}.", zone.max_qos_allowed)
@@ -314,7 +318,8 @@ mod tests {
     #[tokio::test]
     async fn an_attempt_needs_an_action_and_its_topic() {
         let attempt = async |query: &str| {
-            Attempt::of(&crate::tests::request(query).await).map_err(|refusal| refusal.code as u16)
+            ClientAttempt::from_request(&crate::tests::request(query).await)
+                .map_err(|refusal| refusal.code as u16)
         };
         for (query, code) in [
             ("", 107),
@@ -326,8 +331,8 @@ mod tests {
             assert_eq!(attempt(query).await, Err(code), "{query}");
         }
         assert!(attempt("action=connect").await.is_ok());
-        let expected = Attempt {
-            action: Attempted::Publish,
+        let expected = ClientAttempt {
+            action: AttemptedAction::Publish,
             clientid: Some("c1".into()),
             username: None,
             ip_address: Some([10, 0, 0, 1].into()),

@@ -1,28 +1,28 @@
 //! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (ADR 0026).
 //!
-//! Other members are asked for their alarms, which nodes of every version answer.
+//! Other members are asked for their alarms, because nodes of every version answer that query.
 
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use node::alarms::problems::{ROWS, row_of};
+use node::alarms::problems::{ROWS, problem_kind_of};
 use node::status::Impact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::alarms::{AlarmJson, ListAlarms, Which};
-use super::nodes::{ReadBroker, why_closed};
+use super::alarms::{AlarmFilter, AlarmJson, ListAlarms};
+use super::nodes::{ReadBroker, unavailable_reason};
 use crate::rest::schema::Text;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query};
 use crate::state::Admin;
 
-/// The name of the problem of a member whose alarms are unknown.
+/// The problem name for a member that is down or does not answer.
 pub(super) const NO_ANSWER: &str = "no_answer";
-/// Time limit for the alarms of other members.
+/// Time limit for the query for the alarms of other members.
 pub(super) const ALARMS_LIMIT: Duration = Duration::from_secs(1);
-/// The same for `/ready`. Load balancers often give up after a second.
+/// Time limit for the queries of `/ready` to other members. Load balancers often give up after a second.
 const COMPARISON_LIMIT: Duration = Duration::from_millis(400);
-/// Time for which `/ready` uses a comparison again, so that its callers cause little traffic between the nodes.
+/// Time for which `/ready` caches its comparison with other members, so that it causes little traffic between the nodes.
 const COMPARISON_AGE_MAX: Duration = Duration::from_millis(500);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -39,19 +39,19 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Takes up to half a second.
+/// Answers the readiness check of a load balancer. Takes up to half a second.
 async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
     let unready =
         |why: &str| Ok(Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")));
-    let is_open = |id: &str| node.listeners.each().any(|(it, is_open)| is_open && *it.id == id);
+    let is_open = |id: &str| node.listeners.all_with_status().any(|(it, is_open)| is_open && *it.id == id);
     if !request.query("listener").is_none_or(is_open) {
         return unready("no listener of that name is open");
     }
-    let rows = node.problems.rows();
+    let rows = node.problems.kinds();
     let text =
         rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
-    if let Some(reason) = why_closed(node) {
+    if let Some(reason) = unavailable_reason(node) {
         let is_donor = admin.donor.progress().is_some();
         return unready(&if is_donor && !rows.is_empty() {
             format!("{reason}; {text}")
@@ -62,8 +62,9 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     match rows.first().map(|row| row.impact) {
         None => Ok(Answer::Text(StatusCode::OK, "ready\n".into())),
         Some(Impact::Unavailable) if request.query("ignore") != Some("cluster") => unready(&text),
-        // If all members are full, the consumer that could empty them has to get in somewhere.
-        Some(Impact::RefusesClients | Impact::RefusesMessages) if is_other_better(admin).await => {
+        // Report "not ready" only if another member is better. If all are full, the consumer that could empty them must get
+        // in.
+        Some(Impact::RefusesClients | Impact::RefusesMessages) if is_other_member_healthier(admin).await => {
             unready(&text)
         }
         Some(_) => Ok(Answer::Text(StatusCode::OK, format!("ready, with problems: {text}\n"))),
@@ -78,7 +79,7 @@ pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
         name: NO_ANSWER.into(),
         impact: Impact::AtRisk,
     };
-    let stopped = admin.node.status().await.stopped_nodes;
+    let stopped = admin.node.cluster_status().await.stopped_nodes;
     let mut all: Vec<Problem> =
         stopped.into_iter().map(|node| unknown(node, "is down or out of reach")).collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
@@ -87,32 +88,33 @@ pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
             continue;
         };
         all.extend(alarms.into_iter().filter_map(|AlarmJson { name, message, .. }| {
-            Some(Problem { node: node.clone(), impact: row_of(&name)?.impact, name, message })
+            Some(Problem { node: node.clone(), impact: problem_kind_of(&name)?.impact, name, message })
         }));
     }
-    let rank = |problem: &Problem| ROWS.iter().position(|row| Some(row) == row_of(&problem.name));
+    let rank = |problem: &Problem| ROWS.iter().position(|row| Some(row) == problem_kind_of(&problem.name));
     all.sort_by_cached_key(|problem| rank(problem).unwrap_or(ROWS.len()));
     all
 }
 
 /// The active alarms of each running member; `None` if it has not answered in time.
 pub(super) async fn active_alarms(admin: &Admin, limit: Duration) -> Vec<(String, Option<Vec<AlarmJson>>)> {
-    let answers = query::try_all(admin, Scope::Cluster, limit, ListAlarms(Which::Active)).await;
+    let answers = query::try_all(admin, Scope::Cluster, limit, ListAlarms(AlarmFilter::Active)).await;
     answers.unwrap_or_default().into_iter().map(|(node, alarms)| (node, alarms.ok())).collect()
 }
 
 /// True if another member is open to clients, and would serve them better. Simultaneous callers share one round of queries.
-async fn is_other_better(admin: &Admin) -> bool {
+async fn is_other_member_healthier(admin: &Admin) -> bool {
     let mut last = admin.is_other_better.lock().await;
     if let Some((_, is_better)) = last.filter(|(at, _)| at.elapsed() < COMPARISON_AGE_MAX) {
         return is_better;
     }
-    let found = tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, compare(admin)).await;
+    let found =
+        tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, compare_with_members(admin)).await;
     last.insert((Instant::now(), found == Ok(Some(true)))).1
 }
 
-/// A member that does not answer in time would not serve a client better.
-async fn compare(admin: &Admin) -> Option<bool> {
+/// Returns whether another member would serve clients better than this node. Members that answer too late are ignored.
+async fn compare_with_members(admin: &Admin) -> Option<bool> {
     let admissions = query::try_all(admin, Scope::Cluster, COMPARISON_LIMIT, ReadBroker);
     let (admissions, alarms) = tokio::join!(admissions, active_alarms(admin, COMPARISON_LIMIT));
     let open = admissions.ok()?.into_iter().filter(|(node, admission)| {
@@ -121,12 +123,13 @@ async fn compare(admin: &Admin) -> Option<bool> {
     });
     let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
     let own = alarms_of(&admin.node.name)?;
-    let is_better = |other| worst_beyond(own, other) > worst_beyond(other, own).max(Impact::Loss);
+    let is_better =
+        |other| worst_unshared_impact(own, other) > worst_unshared_impact(other, own).max(Impact::Loss);
     Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
 }
 
-/// The worst impact of the alarms that the other node lacks. A listener that is stopped everywhere must not hide a full disk.
-fn worst_beyond(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
+/// Returns the worst impact of the `alarms` that `other` lacks. A listener stopped on all nodes must not hide a full disk.
+fn worst_unshared_impact(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
     let own = alarms.iter().filter(|alarm| other.iter().all(|it| it.name != alarm.name));
-    own.filter_map(|alarm| row_of(&alarm.name)).map(|row| row.impact).max().unwrap_or(Impact::AtRisk)
+    own.filter_map(|alarm| problem_kind_of(&alarm.name)).map(|row| row.impact).max().unwrap_or(Impact::AtRisk)
 }

@@ -1,10 +1,10 @@
-//! The latest connections of a client, and the reasons for their ends.
+//! The connection history of a client: its latest connections, and the reasons why they ended.
 
-use broker::Cause;
+use broker::ConnectionEndCause;
 use mqtt::Reason;
-use mqtt::gateway::End;
+use mqtt::gateway::EndReason;
 use node::Node;
-use node::shard::history::{PastEvent, What};
+use node::shard::history::{PastEvent, PastEventKind};
 use node::shard::message::ClientCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,8 +35,8 @@ pub struct ClientEventJson {
 }
 
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut events = query::cluster(admin, ReadHistory(request.path_part("clientid"))).await?.concat();
-    // Events of the same millisecond stay in their order.
+    let mut events = query::ask_cluster(admin, ReadHistory(request.path_part("clientid"))).await?.concat();
+    // Reverse before the stable sort, so that events of the same millisecond are also listed latest first.
     events.reverse();
     events.sort_by_key(|event| std::cmp::Reverse(event.at));
     Answer::of_cluster(&events)
@@ -50,9 +50,9 @@ async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {
 
 fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
     let (word, reason) = match event.what {
-        What::Connected => ("connected", String::new()),
-        What::Disconnected(cause) => ("disconnected", end(cause)),
-        What::Refused(reason) => ("refused", refusal(reason)),
+        PastEventKind::Connected => ("connected", String::new()),
+        PastEventKind::Disconnected(cause) => ("disconnected", disconnect_reason_text(cause)),
+        PastEventKind::Refused(reason) => ("refused", refusal_reason_text(reason)),
     };
     ClientEventJson {
         at: event.at,
@@ -63,36 +63,54 @@ fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
     }
 }
 
-/// Returns a sentence about the end of a connection.
-fn end(cause: Cause) -> String {
+/// Returns a sentence that explains why a connection has ended.
+fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
     let text = match cause {
-        Cause::Normal | Cause::Gateway(_, End::Normal | End::Unwanted) => "The client disconnected.",
-        Cause::Lost | Cause::Gateway(_, End::Lost) => {
+        ConnectionEndCause::Normal
+        | ConnectionEndCause::Gateway(_, EndReason::Normal | EndReason::Unwanted) => {
+            "The client disconnected."
+        }
+        ConnectionEndCause::Lost | ConnectionEndCause::Gateway(_, EndReason::Lost) => {
             "The connection was closed or lost, without a DISCONNECT of the client."
         }
-        Cause::KeepAlive | Cause::Gateway(_, End::TimedOut | End::Overslept) => {
+        ConnectionEndCause::KeepAlive
+        | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
             "The client was silent for longer than its keep-alive allows."
         }
-        Cause::TakenOver | Cause::Discarded => "Another connection uses the same client id.",
-        Cause::Kicked => "An operator or a ban ended the session.",
-        Cause::Overfull => "More messages waited for the client than force_shutdown_policy allows.",
-        Cause::Overload => "The node was short of memory, and most of it was used for this client.",
-        Cause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
-        Cause::Adopted => "Its session moved from memory to the disks of the cluster.",
-        Cause::ListenerRemoved | Cause::Gateway(_, End::Shutdown) => "Its listener was removed.",
-        Cause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
-        Cause::Stopping => "The node stopped, or joined or left a cluster.",
-        Cause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
-        Cause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
-        Cause::Refused(_) | Cause::Gateway(_, End::ProtocolError) => {
-            return format!("The broker ended the connection: {}.", cause.word());
+        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => {
+            "Another connection uses the same client id."
+        }
+        ConnectionEndCause::Kicked => "An operator or a ban ended the session.",
+        ConnectionEndCause::Overfull => {
+            "More messages waited for the client than force_shutdown_policy allows."
+        }
+        ConnectionEndCause::Overload => {
+            "The node was short of memory, and most of it was used for this client."
+        }
+        ConnectionEndCause::NoQuorum => {
+            "The node could not reach a quorum of disks for a persistent session."
+        }
+        ConnectionEndCause::Adopted => "Its session moved from memory to the disks of the cluster.",
+        ConnectionEndCause::ListenerRemoved | ConnectionEndCause::Gateway(_, EndReason::Shutdown) => {
+            "Its listener was removed."
+        }
+        ConnectionEndCause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
+        ConnectionEndCause::Stopping => "The node stopped, or joined or left a cluster.",
+        ConnectionEndCause::Refused(Reason::PacketTooLarge) => {
+            "The client sent a packet above max_packet_size."
+        }
+        ConnectionEndCause::Refused(Reason::NotAuthorized) => {
+            "The client did something that the rules do not allow."
+        }
+        ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
+            return format!("The broker ended the connection: {}.", cause.name());
         }
     };
     text.to_owned()
 }
 
-/// Returns a sentence about a refused login.
-fn refusal(reason: Reason) -> String {
+/// Returns a sentence that explains why a CONNECT was refused.
+fn refusal_reason_text(reason: Reason) -> String {
     let text = match reason {
         Reason::BadUserNameOrPassword => "The user name or the password is wrong.",
         Reason::NotAuthorized => "Clients without a valid login may not connect.",

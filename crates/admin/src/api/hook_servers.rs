@@ -16,13 +16,13 @@ async fn list(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn enable(admin: &Admin, request: Request) -> Result<Answer> {
-    admin.integration.exhook.enable(named(admin, &request)?.name).await;
-    Answer::data(&named(admin, &request)?)
+    admin.integration.exhook.enable(find_server(admin, &request)?.name).await;
+    Answer::data(&find_server(admin, &request)?)
 }
 
 async fn disable(admin: &Admin, request: Request) -> Result<Answer> {
-    admin.integration.exhook.disable(named(admin, &request)?.name).await;
-    Answer::data(&named(admin, &request)?)
+    admin.integration.exhook.disable(find_server(admin, &request)?.name).await;
+    Answer::data(&find_server(admin, &request)?)
 }
 
 fn servers(admin: &Admin) -> Result<Vec<HookServerStatus>> {
@@ -30,7 +30,7 @@ fn servers(admin: &Admin) -> Result<Vec<HookServerStatus>> {
     admin.integration.exhook.status().ok_or_else(|| Refusal::new(Code::Unknown, "not_started", text))
 }
 
-fn named(admin: &Admin, request: &Request) -> Result<HookServerStatus> {
+fn find_server(admin: &Admin, request: &Request) -> Result<HookServerStatus> {
     let name = request.path_part("name");
     let found = servers(admin)?.into_iter().find(|server| server.name == name);
     found.ok_or_else(|| Refusal::not_found(format!("the settings have no hook server {name}")))

@@ -1,8 +1,8 @@
-//! Limits and keep-alive of a single client. They count until it connects again.
+//! Overrides of the rate limits and the keep-alive of a single client. They apply until the client reconnects.
 
 use config::Rate;
 use node::Node;
-use node::shard::message::{ClientCommand, NewLimits};
+use node::shard::message::{ClientCommand, ClientLimitOverride};
 use node::shard::rate_limit::RateLimits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,17 +22,17 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "LimitClient" LimitClient(id: String, limits: ClientLimits) -> bool = |admin| change_local(&admin.node, &id, &limits).await;
+    "LimitClient" LimitClient(id: String, limits: ClientLimits) -> bool = |admin| change_local_limits(&admin.node, &id, &limits).await;
 }
 
-/// A change of the limits of one client. Rates are an amount and a time, `100KB,10s`.
+/// A change of the limits of one client. A rate is an amount and a period, such as `100KB,10s`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientLimits {
-    /// Messages and bytes that the client may send. With neither, the limits of its listener count.
+    /// Rates of messages and bytes that the client may send. If both are `None`, the limits of its listener apply.
     Rate { messages: Option<String>, bytes: Option<String> },
-    /// Messages that the node passes on. Without a rate, the quota of its listener counts.
+    /// Rate of the client's messages that the node routes. With `None`, the quota of its listener applies.
     Quota(Option<String>),
-    /// Seconds.
+    /// The keep-alive interval, in seconds.
     KeepAlive(u16),
 }
 
@@ -58,22 +58,22 @@ async fn limit_rate(admin: &Admin, request: Request) -> Result<Answer> {
     if bytes.is_none() && messages.is_none() {
         return Answer::ok();
     }
-    change(admin, request, ClientLimits::Rate { messages, bytes }).await
+    change_limits(admin, request, ClientLimits::Rate { messages, bytes }).await
 }
 
 async fn free_rate(admin: &Admin, request: Request) -> Result<Answer> {
-    change(admin, request, ClientLimits::Rate { messages: None, bytes: None }).await
+    change_limits(admin, request, ClientLimits::Rate { messages: None, bytes: None }).await
 }
 
 async fn limit_quota(admin: &Admin, request: Request) -> Result<Answer> {
     match request.body::<QuotaJson>()?.conn_messages_routing {
         None => Answer::ok(),
-        quota => change(admin, request, ClientLimits::Quota(quota)).await,
+        quota => change_limits(admin, request, ClientLimits::Quota(quota)).await,
     }
 }
 
 async fn free_quota(admin: &Admin, request: Request) -> Result<Answer> {
-    change(admin, request, ClientLimits::Quota(None)).await
+    change_limits(admin, request, ClientLimits::Quota(None)).await
 }
 
 async fn set_keepalive(admin: &Admin, request: Request) -> Result<Answer> {
@@ -87,34 +87,34 @@ async fn set_keepalive(admin: &Admin, request: Request) -> Result<Answer> {
         let message = "mqtt3.1.1 specification: keepalive must between 0~65535";
         return Err(Refusal::new(Code::Unknown, "bad_keepalive", message));
     };
-    change(admin, request, ClientLimits::KeepAlive(seconds)).await
+    change_limits(admin, request, ClientLimits::KeepAlive(seconds)).await
 }
 
-async fn change(admin: &Admin, request: Request, limits: ClientLimits) -> Result<Answer> {
+async fn change_limits(admin: &Admin, request: Request, limits: ClientLimits) -> Result<Answer> {
     parse(&limits).map_err(Refusal::bad_parameter)?;
     let id = request.path_part("clientid");
     let is_changed = query::change_client(admin, Scope::Cluster, LimitClient(id.clone(), limits)).await?;
     Answer::ok_if(is_changed, Refusal::no_client(&id))
 }
 
-async fn change_local(node: &Node, id: &str, limits: &ClientLimits) -> bool {
+async fn change_local_limits(node: &Node, id: &str, limits: &ClientLimits) -> bool {
     let Ok(limits) = parse(limits) else { return false };
     node.ask_home(id, |reply| ClientCommand::Limit { client: id.to_owned(), limits, reply }).await
         == Some(true)
 }
 
-fn parse(limits: &ClientLimits) -> std::result::Result<NewLimits, String> {
+fn parse(limits: &ClientLimits) -> std::result::Result<ClientLimitOverride, String> {
     let rate = |text: &Option<String>| -> std::result::Result<Option<Rate>, String> {
         text.as_deref().map(config::value::rate).transpose()
     };
     Ok(match limits {
-        ClientLimits::Rate { messages: None, bytes: None } => NewLimits::Rate(None),
-        ClientLimits::Rate { messages, bytes } => NewLimits::Rate(Some(RateLimits {
+        ClientLimits::Rate { messages: None, bytes: None } => ClientLimitOverride::Rate(None),
+        ClientLimits::Rate { messages, bytes } => ClientLimitOverride::Rate(Some(RateLimits {
             messages: rate(messages)?,
             bytes: [rate(bytes)?, None],
             ..RateLimits::default()
         })),
-        ClientLimits::Quota(quota) => NewLimits::Quota(rate(quota)?),
-        ClientLimits::KeepAlive(seconds) => NewLimits::KeepAlive(*seconds),
+        ClientLimits::Quota(quota) => ClientLimitOverride::Quota(rate(quota)?),
+        ClientLimits::KeepAlive(seconds) => ClientLimitOverride::KeepAlive(*seconds),
     })
 }

@@ -13,7 +13,7 @@ use crate::rest::schema::OfCluster;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
-/// Time limit for the answer of a node whose round trip is measured. It is shorter than that of the query for the links.
+/// Time limit for an echo query, which measures the round trip to a node. Shorter than the limit for listing the links.
 const ECHO_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -34,7 +34,7 @@ pub struct NodeLinks {
 }
 
 async fn links(admin: &Admin, _: Request) -> Result<Answer> {
-    let all = query::all(admin, Scope::Cluster, ListLinks).await?.into_iter();
+    let all = query::ask_scope(admin, Scope::Cluster, ListLinks).await?.into_iter();
     Answer::of_cluster(&all.map(|(node, links)| NodeLinks { node, links }).collect::<Vec<_>>())
 }
 
@@ -56,7 +56,7 @@ async fn local_links(node: &Node) -> Vec<Link> {
     links
 }
 
-/// Measures the time of a query to a connected node and its answer, in milliseconds.
+/// Spawns a task that measures the round-trip time to a connected node, in milliseconds.
 fn start_echo(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
     let began = Instant::now();
     let answer =

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use axum::http::StatusCode;
 use node::control::message::AlarmCommand;
 use node::listener::Listener;
-use node::listeners::NotChanged;
+use node::listeners::ListenerControlError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "Listeners" ListListeners -> Vec<ListenerJson> = |admin| local_listeners(admin);
-    "ChangeListener" ChangeListener(id: String, change: ListenerChange) -> Changed = |admin| change_local_listener(admin, &id, change).await;
+    "ChangeListener" ChangeListener(id: String, change: ListenerChange) -> ListenerChangeResult = |admin| change_local_listener(admin, &id, change).await;
     /// The reply has the faults. The former certificates then stay in use.
     "RereadCertificates" ReloadCertificates -> Vec<String> = |admin| admin.node.listeners.reload_certificates().await;
 }
@@ -47,7 +47,7 @@ pub enum ListenerChange {
 }
 
 impl ListenerChange {
-    /// The verb in paths and on the command line.
+    /// Returns the verb for this change in REST paths and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             ListenerChange::Start => "start",
@@ -88,22 +88,24 @@ pub struct ListenerJson {
 
 async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     let scope = request.scope();
-    let mut all = query::all(admin, scope.clone(), ListListeners).await?;
-    if request.is_classic() {
-        let all = all.into_iter().map(|(node, list)| (node, list.iter().map(classic).collect::<Value>()));
+    let mut all = query::ask_scope(admin, scope.clone(), ListListeners).await?;
+    if request.needs_emqx4_format() {
+        let all = all
+            .into_iter()
+            .map(|(node, list)| (node, list.iter().map(emqx4_listener_json).collect::<Value>()));
         return Answer::by_node(
             &scope,
             all.collect(),
             |(node, list)| json!({"node": node, "listeners": list}),
         );
     }
-    // `emqx_ctl listeners` is about the ports of clients.
+    // The Unix socket leaves out the HTTP listeners, because `emqx_ctl listeners` shows only the ports for clients.
     all.iter_mut().for_each(|(_, list)| list.retain(|one| !one.protocol.starts_with("http")));
     Answer::by_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
 }
 
-/// A listener as 4.4 shows it: WebSocket listeners have their port in the protocol, and no reason at all is a list.
-fn classic(listener: &ListenerJson) -> Value {
+/// Formats a listener as 4.4 does: the protocol of WebSocket includes the port, and an empty `shutdown_count` is a list.
+fn emqx4_listener_json(listener: &ListenerJson) -> Value {
     let mut json = json!(listener);
     if matches!(listener.protocol.as_str(), "mqtt:ws" | "mqtt:wss") {
         let port = listener.listen_on.rsplit_once(':').map_or(&*listener.listen_on, |(_, port)| port);
@@ -119,18 +121,18 @@ fn classic(listener: &ListenerJson) -> Value {
 }
 
 async fn restart(admin: &Admin, request: Request) -> Result<Answer> {
-    let (is_classic, identifier) = (request.is_classic(), request.path_part("identifier"));
+    let (is_classic, identifier) = (request.needs_emqx4_format(), request.path_part("identifier"));
     match change(admin, ListenerChange::Restart, request).await {
-        // 4.4 sends this text as the list of its characters.
+        // EMQ X 4.4 sends this text as a JSON list of character codes.
         Ok(_) if is_classic => Answer::data(&"Listener restarted.".as_bytes()),
         Err(refusal) if is_classic && refusal.error == "not_found" => {
-            Err(Refusal::classic(no_such_listener(&identifier)))
+            Err(Refusal::emqx4_message(no_such_listener(&identifier)))
         }
         outcome => outcome,
     }
 }
 
-/// The error of 4.4.
+/// Returns the error text of EMQ X 4.4 for an unknown listener.
 fn no_such_listener(identifier: &str) -> String {
     format!("{{no_such_listener,<<{identifier:?}>>}}")
 }
@@ -144,29 +146,35 @@ async fn restart_everywhere(admin: &Admin, request: Request) -> Result<Answer> {
     let has_it =
         |(_, list): &(_, Vec<ListenerJson>)| list.iter().any(|listener| listener.identifier == identifier);
     let (with, without): (Vec<_>, Vec<_>) =
-        query::all(admin, Scope::Cluster, ListListeners).await?.into_iter().partition(has_it);
+        query::ask_scope(admin, Scope::Cluster, ListListeners).await?.into_iter().partition(has_it);
     if with.is_empty() {
         let error =
             |(node, _): &(String, _)| format!("{{'{node}',{{error,{}}}}}", no_such_listener(&identifier));
         let errors = without.iter().map(error).collect::<Vec<_>>().join(",");
-        return Err(Refusal::classic(format!("{{restart,[{errors}]}}")));
+        return Err(Refusal::emqx4_message(format!("{{restart,[{errors}]}}")));
     }
     for (node, _) in with {
-        change_on(admin, node, &identifier, ListenerChange::Restart).await?;
+        change_listener_on_node(admin, node, &identifier, ListenerChange::Restart).await?;
     }
     Answer::ok()
 }
 
 async fn change(admin: &Admin, change: ListenerChange, request: Request) -> Result<Answer> {
     let node = if let Scope::Node(name) = request.scope() { name } else { admin.node.name.clone() };
-    Answer::data(&change_on(admin, node, &request.path_part("identifier"), change).await?)
+    Answer::data(&change_listener_on_node(admin, node, &request.path_part("identifier"), change).await?)
 }
 
-type Changed = std::result::Result<ListenerJson, NotChanged>;
+type ListenerChangeResult = std::result::Result<ListenerJson, ListenerControlError>;
 
 /// Changes a listener of one node. After an error nothing has changed.
-async fn change_on(admin: &Admin, node: String, id: &str, change: ListenerChange) -> Result<ListenerJson> {
-    let changed = query::one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
+async fn change_listener_on_node(
+    admin: &Admin,
+    node: String,
+    id: &str,
+    change: ListenerChange,
+) -> Result<ListenerJson> {
+    let changed =
+        query::ask_one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
     changed.map_err(|error| Refusal { node: Some(node), ..refusal(id, change, error) })
 }
 
@@ -184,17 +192,17 @@ async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> 
     Answer::ok()
 }
 
-fn refusal(identifier: &str, change: ListenerChange, error: NotChanged) -> Refusal {
+fn refusal(identifier: &str, change: ListenerChange, error: ListenerControlError) -> Refusal {
     let verb = change.word();
     match error {
-        NotChanged::Unknown => Refusal::not_found(format!("No such listener {identifier}")),
-        NotChanged::Already => {
+        ListenerControlError::Unknown => Refusal::not_found(format!("No such listener {identifier}")),
+        ListenerControlError::Already => {
             let state =
                 if change == ListenerChange::Stop { "it is stopped already" } else { "it runs already" };
             let message = format!("Failed to {verb} {identifier} listener: {state}");
             Refusal::new(Code::Unknown, "already", message)
         }
-        NotChanged::Failed(reason) => {
+        ListenerControlError::Failed(reason) => {
             let message = format!(
                 "Failed to {verb} {identifier} listener: {reason}. Nothing has changed; correct that and try again"
             );
@@ -204,11 +212,16 @@ fn refusal(identifier: &str, change: ListenerChange, error: NotChanged) -> Refus
 }
 
 fn local_listeners(admin: &Admin) -> Vec<ListenerJson> {
-    let of_clients = admin.node.listeners.each().map(|(listener, runs)| listener_json(&listener, runs));
+    let of_clients =
+        admin.node.listeners.all_with_status().map(|(listener, runs)| listener_json(&listener, runs));
     of_clients.chain(admin.http_ports.list().iter().map(|port| http_port_json(port))).collect()
 }
 
-async fn change_local_listener(admin: &Admin, identifier: &str, change: ListenerChange) -> Changed {
+async fn change_local_listener(
+    admin: &Admin,
+    identifier: &str,
+    change: ListenerChange,
+) -> ListenerChangeResult {
     let before = admin.node.listeners.faults();
     let changed = match change {
         ListenerChange::Start => admin.node.listeners.start(identifier, &admin.node.shards).await,
@@ -221,14 +234,14 @@ async fn change_local_listener(admin: &Admin, identifier: &str, change: Listener
     }
     if let Ok(listener) = &changed {
         let alarm = format!("listener_stopped/{identifier}");
-        // No load balancer sends clients to the internal listener.
+        // Stopping the internal listener raises no alarm, because no load balancer sends clients to it.
         if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
             let message = format!(
                 "An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it"
             );
-            admin.node.control.activate(&alarm, json!({ "listener": identifier }), message);
+            admin.node.control.activate_alarm(&alarm, json!({ "listener": identifier }), message);
         } else {
-            admin.node.control.deactivate(&alarm);
+            admin.node.control.deactivate_alarm(&alarm);
         }
     }
     changed.map(|listener| listener_json(&listener, change != ListenerChange::Stop))
@@ -262,8 +275,12 @@ fn listener_json(listener: &Listener, running: bool) -> ListenerJson {
         running,
         acceptors: listener.acceptors,
         max_conns: listener.connections_max,
-        current_conns: listener.current(),
-        shutdown_count: listener.ended().into_iter().map(|(k, v)| (k.to_owned(), v)).collect(),
+        current_conns: listener.open_connection_count(),
+        shutdown_count: listener
+            .closed_counts_by_cause()
+            .into_iter()
+            .map(|(k, v)| (k.to_owned(), v))
+            .collect(),
     }
 }
 
@@ -284,7 +301,7 @@ mod tests {
             current_conns: 0,
             shutdown_count: BTreeMap::new(),
         };
-        let json = classic(&listener);
+        let json = emqx4_listener_json(&listener);
         assert_eq!((&json["protocol"], &json["shutdown_count"]), (&json!("mqtt:ws:8083"), &json!([])));
     }
 }

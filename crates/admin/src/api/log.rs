@@ -1,4 +1,4 @@
-//! Levels and destinations of the log.
+//! Log levels and log destinations.
 
 use config::LogTo;
 use platform::log::{self, Level, Threshold};
@@ -15,7 +15,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     PUT "/api/v4/log/handlers/{id}" change_handler, "Changes one destination. Fields: level or status (started, stopped)." (HandlerBody) -> LogState;
 };
 
-/// The levels of the log, from the most to the least verbose.
+/// The log levels, from the most to the least verbose.
 const LEVELS: [&str; 8] = ["debug", "info", "notice", "warning", "error", "critical", "alert", "emergency"];
 
 /// `GET /log`.
@@ -98,7 +98,7 @@ async fn change_handler(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 fn log_state(admin: &Admin) -> LogState {
-    let level = |which| log::threshold(which).word().to_owned();
+    let level = |which| log::threshold(which).as_str().to_owned();
     let handler = |id: &str, destination: String| LogHandler {
         id: id.into(),
         level: level(Threshold::Handlers),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocols::lwm2m::content::link;
 use protocols::lwm2m::path::Path;
-use protocols::lwm2m::report::Channel;
+use protocols::lwm2m::report::RegisteredDevice;
 use protocols::lwm2m::{Gateway, Objects};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
-/// The approximate size of one part of the list. The gateway serves no device while it collects a part.
+/// Approximate size of one batch of the device list, in bytes. The gateway serves no device while it collects a batch.
 const PART_BYTES: usize = 128 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -24,9 +24,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/nodes/{node}/lookup_cmd/{ep}" last_answer, "Returns the last answer of an LwM2M device of a node to a command." -> Lwm2mAnswer where ["msgType", "path"];
 };
 
-// A reply is `None` if the plugin is not loaded.
+// The reply to each of these queries is `None` if the LwM2M plugin is not loaded.
 query_table! {
-    "Lwm2mChannels" ListChannels(first: usize) -> Option<Part> = |admin| ask(admin, move |gateway| part(gateway, first)).await;
+    "Lwm2mChannels" ListChannels(first: usize) -> Option<DeviceBatch> = |admin| query_gateway(admin, move |gateway| collect_device_batch(gateway, first)).await;
     /// The reply has at most one item.
     "Lwm2mAnswer" FindAnswer(endpoint: String, msg_type: String, path: String) -> Option<Vec<Lwm2mAnswer>> = |admin| local_answer(admin, endpoint, msg_type, path).await;
 }
@@ -66,12 +66,12 @@ pub(super) struct Lwm2mAnswer {
     content: Option<Box<RawValue>>,
 }
 
-/// Some devices of a node.
+/// One batch of the list of a node's LwM2M devices.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Part {
-    /// Each is the JSON of an [`Lwm2mChannel`], which takes far less memory.
+pub(super) struct DeviceBatch {
+    /// Each item is an [`Lwm2mChannel`] as JSON text, which takes far less memory than the struct.
     channels: Vec<Box<RawValue>>,
-    /// The position of the next part. It stays valid while devices come and go.
+    /// The position of the next batch. It stays valid while devices register and deregister.
     next: Option<usize>,
 }
 
@@ -91,8 +91,9 @@ struct UplinkData {
 async fn channels(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut channels, mut next) = (Vec::new(), Some(0));
     while let Some(first) = next {
-        let part =
-            query::one(admin, request.one_node(), ListChannels(first)).await?.ok_or_else(not_loaded)?;
+        let part = query::ask_one(admin, request.single_node_scope(), ListChannels(first))
+            .await?
+            .ok_or_else(not_loaded)?;
         channels.extend(part.channels);
         next = part.next.filter(|next| *next > first);
     }
@@ -102,7 +103,7 @@ async fn channels(admin: &Admin, request: Request) -> Result<Answer> {
 async fn last_answer(admin: &Admin, request: Request) -> Result<Answer> {
     let [msg_type, path] = ["msgType", "path"].map(|name| request.query(name).unwrap_or_default().to_owned());
     let find = FindAnswer(request.path_part("ep"), msg_type, path);
-    let found = query::one(admin, request.one_node(), find).await?.ok_or_else(not_loaded)?;
+    let found = query::ask_one(admin, request.single_node_scope(), find).await?.ok_or_else(not_loaded)?;
     found.first().map_or_else(|| Answer::data(&found), Answer::data)
 }
 
@@ -110,27 +111,27 @@ fn not_loaded() -> Refusal {
     Refusal::new(Code::Unknown, "plugin_not_loaded", "the plugin emqx_lwm2m is not loaded")
 }
 
-async fn ask<T: Send + 'static>(
+async fn query_gateway<T: Send + 'static>(
     admin: &Admin,
     query: impl FnOnce(&mut Gateway) -> T + Send + 'static,
 ) -> Option<T> {
     admin.gateways.lwm2m().await?.ask(query).await
 }
 
-fn part(gateway: &Gateway, first: usize) -> Part {
+fn collect_device_batch(gateway: &Gateway, first: usize) -> DeviceBatch {
     let (mut channels, mut bytes) = (Vec::new(), 0);
-    for (position, channel) in gateway.channels(first) {
+    for (position, channel) in gateway.registered_devices(first) {
         if bytes >= PART_BYTES {
-            return Part { channels, next: Some(position) };
+            return DeviceBatch { channels, next: Some(position) };
         }
         let json = to_raw_value(&channel_json(channel, gateway.objects())).expect("all keys are text");
         bytes += json.get().len();
         channels.push(json);
     }
-    Part { channels, next: None }
+    DeviceBatch { channels, next: None }
 }
 
-fn channel_json(channel: Channel, objects: &Objects) -> Lwm2mChannel {
+fn channel_json(channel: RegisteredDevice, objects: &Objects) -> Lwm2mChannel {
     let named = |path: &String| (path.clone(), object_name(path, objects).unwrap_or(path).to_owned());
     Lwm2mChannel {
         imei: channel.endpoint,
@@ -156,15 +157,16 @@ async fn local_answer(
         let uplink = gateway.last_answer(&endpoint, &msg_type, &path)?;
         let UplinkData { code, code_msg, mut content } = serde_json::from_slice::<Uplink>(&uplink).ok()?.data;
         if msg_type == "discover" {
-            content = content.map(|links| describe(&links, gateway.objects()).unwrap_or(links));
+            content =
+                content.map(|links| describe_discovered_links(&links, gateway.objects()).unwrap_or(links));
         }
         Some(Lwm2mAnswer { imei: endpoint.clone(), msg_type: endpoint, code, code_msg, path, content })
     };
-    ask(admin, find).await.map(Vec::from_iter)
+    query_gateway(admin, find).await.map(Vec::from_iter)
 }
 
-/// Describes the links of a `discover` after the first, which is the path of the request. `None` if they are malformed.
-fn describe(content: &RawValue, objects: &Objects) -> Option<Box<RawValue>> {
+/// Describes the links in a `discover` answer, except the first, which is the requested path. `None` if they are malformed.
+fn describe_discovered_links(content: &RawValue, objects: &Objects) -> Option<Box<RawValue>> {
     let text = serde_json::from_str::<Vec<String>>(content.get()).ok()?.join(",");
     let links = link::parse(&text)?;
     let (first, others) = links.split_first()?;
@@ -172,7 +174,7 @@ fn describe(content: &RawValue, objects: &Objects) -> Option<Box<RawValue>> {
     let described: Value = if object_name(first.target, objects).is_some() || others.is_empty() {
         paths.map(|path| resource_json(path, objects)).collect()
     } else {
-        // This is the form of 4.4 for an unknown object.
+        // For an unknown object, EMQ X 4.4 maps each path to itself.
         paths.map(|path| (path, path)).collect()
     };
     to_raw_value(&described).ok()

@@ -1,5 +1,5 @@
-//! The messages of single topics, and slow subscriptions. The topics are records that all nodes replicate, so that a node that
-//! starts or joins measures them too.
+//! Topic metrics and slow subscriptions. The list of measured topics is replicated to all nodes, so that a node that starts
+//! or joins measures them too.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Most topics that are measured.
+/// Maximum number of topics that have topic metrics.
 const TOPICS_MAX: usize = 512;
 
-/// Most slow subscriptions in an answer.
+/// Maximum number of slow subscriptions in an answer.
 const SLOW_MAX: usize = 1_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -33,11 +33,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     /// Measures what the records say now.
-    "ApplyMeasuring" Apply -> bool = |admin| { admin.measurements.apply(); true };
+    "ApplyMeasuring" Apply -> bool = |admin| { admin.measurements.update_observers(); true };
     "TopicMetrics" ListTopics -> BTreeMap<String, TopicMetrics> = |admin| admin.measurements.topic_metrics().await;
     "SlowSubscriptions" ListSlow -> Option<Vec<SlowSubscription>> = |admin| admin.measurements.slow_subscriptions().await;
     /// The reply is false if the node does not look for slow subscriptions.
-    "ForgetSlowSubscriptions" ForgetSlow -> bool = |admin| admin.measurements.forget_slow();
+    "ForgetSlowSubscriptions" ForgetSlow -> bool = |admin| admin.measurements.clear_slow_subscriptions();
 }
 
 /// `GET /topic-metrics`.
@@ -55,7 +55,7 @@ async fn list_topics(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn topic(admin: &Admin, request: Request) -> Result<Answer> {
-    let topic = valid(request.path_part("topic"))?;
+    let topic = check_topic_name(request.path_part("topic"))?;
     Answer::data(&topic_metrics(admin).await?.get(&topic).map(TopicMetrics::json).unwrap_or_default())
 }
 
@@ -68,7 +68,7 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(topic) = request.body::<TopicJson>()?.topic else {
         return Err(Refusal::new(Code::Unknown, "missing_required_params", "the topic is missing"));
     };
-    let topic = valid(topic)?;
+    let topic = check_topic_name(topic)?;
     if !admin.measurements.measures_topics() {
         return Err(Refusal::new(Code::Unknown, "module_not_loaded", "emqx_mod_topic_metrics is unloaded"));
     }
@@ -87,7 +87,7 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn remove_topics(admin: &Admin, request: Request) -> Result<Answer> {
-    let topic = request.optional_path_part("topic").map(valid).transpose()?;
+    let topic = request.optional_path_part("topic").map(check_topic_name).transpose()?;
     let known = admin.node.shared.access_control.lists().watched_topics().clone();
     let gone = known.iter().filter(|known| topic.as_ref().is_none_or(|topic| topic == *known));
     let records: Vec<_> = gone.map(|topic| (watched_topic_key(topic), None)).collect();
@@ -97,13 +97,13 @@ async fn remove_topics(admin: &Admin, request: Request) -> Result<Answer> {
 /// The measured topics, with the sums over all running nodes.
 async fn topic_metrics(admin: &Admin) -> Result<BTreeMap<String, TopicMetrics>> {
     let mut sums: BTreeMap<String, TopicMetrics> = BTreeMap::new();
-    for (topic, metrics) in query::cluster(admin, ListTopics).await?.into_iter().flatten() {
+    for (topic, metrics) in query::ask_cluster(admin, ListTopics).await?.into_iter().flatten() {
         sums.entry(topic).or_default().add(&metrics);
     }
     Ok(sums)
 }
 
-fn valid(topic: String) -> Result<String> {
+fn check_topic_name(topic: String) -> Result<String> {
     if topic.len() <= usize::from(u16::MAX) && mqtt::topic::valid_name(&topic, None) {
         return Ok(topic);
     }
@@ -116,11 +116,11 @@ fn not_loaded() -> Refusal {
 }
 
 async fn slow(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&slowest(query::cluster(admin, ListSlow).await?).ok_or_else(not_loaded)?)
+    Answer::data(&merge_slowest(query::ask_cluster(admin, ListSlow).await?).ok_or_else(not_loaded)?)
 }
 
-/// Merges the lists of the nodes, the slowest first. `None` if no node looks for slow subscriptions.
-fn slowest(lists: Vec<Option<Vec<SlowSubscription>>>) -> Option<Vec<SlowSubscription>> {
+/// Merges the slow subscriptions of the nodes, the slowest first. `None` if the module is off on all nodes.
+fn merge_slowest(lists: Vec<Option<Vec<SlowSubscription>>>) -> Option<Vec<SlowSubscription>> {
     let lists: Vec<_> = lists.into_iter().flatten().collect();
     let mut all = lists.concat();
     all.sort_by_key(|one| std::cmp::Reverse(one.timespan));
@@ -129,12 +129,12 @@ fn slowest(lists: Vec<Option<Vec<SlowSubscription>>>) -> Option<Vec<SlowSubscrip
 }
 
 async fn forget_slow(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::ok_if(query::cluster(admin, ForgetSlow).await?.contains(&true), not_loaded())
+    Answer::ok_if(query::ask_cluster(admin, ForgetSlow).await?.contains(&true), not_loaded())
 }
 
 async fn change_topics(admin: &Admin, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<Answer> {
     records::write(&admin.node, records).await?;
-    query::cluster(admin, Apply).await?;
+    query::ask_cluster(admin, Apply).await?;
     Answer::ok()
 }
 
@@ -152,6 +152,6 @@ mod tests {
             last_update_time: 0,
         };
         let lists = vec![Some(vec![slow(1), slow(3)]), None, Some(vec![slow(2)])];
-        assert_eq!(slowest(lists), Some([3, 2, 1].map(slow).into()));
+        assert_eq!(merge_slowest(lists), Some([3, 2, 1].map(slow).into()));
     }
 }

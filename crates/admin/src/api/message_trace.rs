@@ -1,4 +1,4 @@
-//! Message traces: an operator sees what becomes of the messages of a topic or a client, on all nodes.
+//! Message traces: they show an operator each step of the messages of a topic or a client, on all nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::rest::{
 use crate::state::Admin;
 use crate::traces::{LastMessageTrace, Wanted};
 
-/// Longest time for which messages are traced.
+/// Maximum duration of a message trace, in seconds.
 const SECONDS_MAX: u64 = 600;
-/// Bytes of a step in JSON without its text.
+/// Estimated JSON size of a trace step without its text, in bytes.
 const STEP_BYTES: usize = 200;
-/// Shortest time from one node to another.
+/// Minimum time that a message is assumed to need from one node to another, in milliseconds.
 const TRAVEL_MS: f64 = 0.001;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -34,8 +34,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "FollowMessages" Start(wanted: Wanted) -> bool = |admin| switch_local(admin, Some(wanted)).await.is_ok();
-    "EndFollowing" End -> bool = |admin| switch_local(admin, None).await.is_ok();
+    "FollowMessages" Start(wanted: Wanted) -> bool = |admin| set_local_trace(admin, Some(wanted)).await.is_ok();
+    "EndFollowing" End -> bool = |admin| set_local_trace(admin, None).await.is_ok();
     "FollowedMessages" ListMessages -> TracedMessages = |admin| local_messages(admin).await;
     /// The wall clock in milliseconds.
     "ReadClock" ReadClock -> f64 = |_| clock_ms();
@@ -59,14 +59,14 @@ pub struct TracedMessages {
 }
 
 async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
-    let mut answers = query::all(admin, Scope::Cluster, ListMessages).await?;
+    let mut answers = query::ask_scope(admin, Scope::Cluster, ListMessages).await?;
     let mut clock_skew_ms = BTreeMap::new();
     for (node, _) in &answers {
         if let Some(skew) = clock_skew(admin, node).await {
             clock_skew_ms.insert(node.clone(), skew);
         }
     }
-    // The node that answers comes first: where the others have begun to trace later, its choice counts.
+    // This node's reply comes first, so that its data wins over that of nodes that have started the trace later.
     answers.sort_by_key(|(node, _)| *node != admin.node.name);
     let mut all = TracedMessages { clock_skew_ms, ..TracedMessages::default() };
     let mut messages: BTreeMap<String, TracedMessage> = BTreeMap::new();
@@ -88,8 +88,10 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     all.messages.drain(..all.messages.len().saturating_sub(MESSAGES_MAX));
     refine_skew(&mut all.clock_skew_ms, &admin.node.name, &all.messages);
     for message in &mut all.messages {
-        // The steps of one node keep their order.
-        message.steps.sort_by(|a, b| time(a, &all.clock_skew_ms).total_cmp(&time(b, &all.clock_skew_ms)));
+        // The sort is stable, so the steps of one node keep their order.
+        message.steps.sort_by(|a, b| {
+            skew_corrected_time(a, &all.clock_skew_ms).total_cmp(&skew_corrected_time(b, &all.clock_skew_ms))
+        });
     }
     Answer::data(&all)
 }
@@ -110,17 +112,17 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     if !(1..=SECONDS_MAX).contains(&wanted.seconds) {
         return Err(Refusal::bad_parameter(format!("seconds must be a number from 1 to {SECONDS_MAX}")));
     }
-    query::cluster(admin, Start(wanted)).await?;
+    query::ask_cluster(admin, Start(wanted)).await?;
     messages(admin, request).await
 }
 
 async fn end(admin: &Admin, _: Request) -> Result<Answer> {
-    query::cluster(admin, End).await?;
+    query::ask_cluster(admin, End).await?;
     Answer::ok()
 }
 
-/// Begins to trace messages on this node, or ends it. The messages that were seen can still be read.
-async fn switch_local(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
+/// Starts the message trace on this node, or stops it with `None`. The traced messages can still be read after a stop.
+async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
     let mut traces = admin.traces.lock().await;
     match wanted {
         None => {
@@ -131,30 +133,34 @@ async fn switch_local(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
         Some(wanted) => {
             let until = Clock::epoch().0 + Duration::from_secs(wanted.seconds).as_millis() as u64;
             let scope = match (&wanted.topic, &wanted.clientid) {
-                (Some(topic), _) => broker::Scope::Topics(vec![topic.clone()]),
-                (None, client) => broker::Scope::Client(client.clone().unwrap_or_default()),
+                (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
+                (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
             };
             let access = admin.node.shared.access_control.clone();
             let rule: DecidingRule =
                 Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
             let (tracer, trace) = MessageTracer::start(scope, until, rule)
                 .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
-            traces.messages =
-                Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.observe(tracer)), trace });
+            traces.messages = Some(LastMessageTrace {
+                wanted,
+                until,
+                tracer: Some(admin.node.add_observer(tracer)),
+                trace,
+            });
         }
     }
     Ok(())
 }
 
-/// Ends the trace on time.
-pub(super) async fn end_on_time(admin: &Admin) {
+/// Stops the message trace if its time has expired.
+pub(super) async fn stop_if_expired(admin: &Admin) {
     let is_over = |last: &LastMessageTrace| last.tracer.is_some() && last.until <= Clock::epoch().0;
     if admin.traces.lock().await.messages.as_ref().is_some_and(is_over) {
-        let _ = switch_local(admin, None).await;
+        let _ = set_local_trace(admin, None).await;
     }
 }
 
-/// The messages that this node has seen: as many of the latest as fit into an answer.
+/// Returns the latest traced messages of this node, as many as fit into a reply.
 pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
     let (mut answer, trace) = {
         let traces = admin.traces.lock().await;
@@ -164,12 +170,12 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
             until: last.until,
             topic: last.wanted.topic.clone(),
             clientid: last.wanted.clientid.clone(),
-            lost_steps: last.trace.lost(),
+            lost_steps: last.trace.lost_steps(),
             ..TracedMessages::default()
         };
         (answer, last.trace.clone())
     };
-    let status = admin.node.status().await;
+    let status = admin.node.cluster_status().await;
     let names = status.running_nodes.iter().chain(&status.stopped_nodes);
     let names: BTreeMap<u64, &String> = names.map(|name| (node_key(name), name)).collect();
     let mut bytes = 0;
@@ -203,14 +209,14 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
     answer
 }
 
-/// Returns how far the clock of a node is ahead of this one's, in milliseconds.
+/// Returns how far the clock of `node` is ahead of this node's clock, in milliseconds.
 async fn clock_skew(admin: &Admin, node: &str) -> Option<f64> {
     if node == admin.node.name {
         return Some(0.0);
     }
     let asked = clock_ms();
-    let clock = query::one(admin, Scope::Node(node.to_owned()), ReadClock).await.ok()?;
-    // The answer was made about half way between query and answer.
+    let clock = query::ask_one(admin, Scope::Node(node.to_owned()), ReadClock).await.ok()?;
+    // Assume that the other node read its clock halfway between sending the query and receiving the answer.
     Some(((clock - (asked + clock_ms()) / 2.0) * 1_000.0).round() / 1_000.0)
 }
 
@@ -218,13 +224,13 @@ fn clock_ms() -> f64 {
     now_us() as f64 / 1_000.0
 }
 
-/// Corrects the differences between the clocks, which are measured to a fraction of the time that a query takes: no message
-/// reaches a node before another node has sent it there. The clock of the node `own` is the measure.
+/// Corrects the measured clock skews, which are only accurate to a fraction of a round trip, so that no message reaches a
+/// node before another node has sent it there. The clock of the node `own` is the reference.
 fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[TracedMessage]) {
     for TracedMessage { steps, .. } in messages {
         let Some(sent) = steps.iter().find(|step| step.step == "forwarded") else { continue };
         for step in steps.iter().filter(|step| step.node != sent.node) {
-            let missing = time(sent, skew) - time(step, skew) + TRAVEL_MS;
+            let missing = skew_corrected_time(sent, skew) - skew_corrected_time(step, skew) + TRAVEL_MS;
             if missing > 0.0 && step.node != own {
                 *skew.entry(step.node.clone()).or_default() -= missing;
             } else if missing > 0.0 {
@@ -234,8 +240,8 @@ fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[TracedMe
     }
 }
 
-/// The time of a step by the clock of the node that answers.
-fn time(step: &TracedStep, skew: &BTreeMap<String, f64>) -> f64 {
+/// Returns the time of a trace step, converted to the clock of the node that answers.
+fn skew_corrected_time(step: &TracedStep, skew: &BTreeMap<String, f64>) -> f64 {
     step.at - skew.get(&step.node).copied().unwrap_or_default()
 }
 

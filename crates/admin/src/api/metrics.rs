@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use observe::metrics::{Kind, Metric, Values, exposition};
+use observe::metrics::{Kind, Metric, Values, prometheus_text};
 use serde_json::{Map, Value, json};
 
 use crate::rest::schema::{OrText, Text};
@@ -24,24 +24,24 @@ async fn descriptions(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn text(admin: &Admin, _: Request) -> Result<Answer> {
-    Ok(Answer::Text(StatusCode::OK, exposition(&admin.metrics.all().await)))
+    Ok(Answer::Text(StatusCode::OK, prometheus_text(&admin.metrics.all().await)))
 }
 
 async fn by_type(admin: &Admin, request: Request) -> Result<Answer> {
     match request.query("type").unwrap_or("json") {
         "prometheus" => text(admin, request).await,
-        "json" => Answer::data(&by_group(&admin.metrics.all().await)),
+        "json" => Answer::data(&grouped_metrics_json(&admin.metrics.all().await)),
         _ => Ok(Answer::Text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Error".into())),
     }
 }
 
-/// The JSON of 4.4: seven groups, in which the names are those for Prometheus.
-fn by_group(metrics: &[Metric]) -> Value {
+/// Formats the metrics as the JSON of EMQ X 4.4: seven groups of metrics with their Prometheus names.
+fn grouped_metrics_json(metrics: &[Metric]) -> Value {
     let groups = ["stats", "metrics", "packets", "messages", "delivery", "client", "session"];
     let group = |name: &str| -> Map<String, Value> {
         let of_group = metrics.iter().filter(|metric| group_of(metric) == Some(name));
         let numbers = of_group.filter_map(|metric| match metric.values {
-            Values::One(value) => Some((metric.prometheus_name(), number(value))),
+            Values::One(value) => Some((metric.prometheus_name(), json_number(value))),
             _ => None,
         });
         numbers.collect()
@@ -49,7 +49,7 @@ fn by_group(metrics: &[Metric]) -> Value {
     groups.iter().map(|name| ((*name).to_owned(), json!(group(name)))).collect::<Map<_, _>>().into()
 }
 
-/// The group in the JSON of 4.4. Metrics that it never had are in none, unless they fit.
+/// Returns the group of a metric in the JSON of EMQ X 4.4. `None` for a metric that fits no group.
 fn group_of(metric: &Metric) -> Option<&'static str> {
     match (metric.kind, metric.name.split('.').next()) {
         (Kind::Stat, _) => Some("stats"),
@@ -63,8 +63,8 @@ fn group_of(metric: &Metric) -> Option<&'static str> {
     }
 }
 
-/// A whole number has no decimal point.
-fn number(value: f64) -> Value {
+/// Converts a value to JSON. A whole number gets no decimal point.
+fn json_number(value: f64) -> Value {
     if value.fract() == 0.0 { json!(value as i64) } else { json!(value) }
 }
 
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn prometheus_gets_each_type_of_metric_as_text() {
-        let text = exposition(&metrics());
+        let text = prometheus_text(&metrics());
         let lines = text.lines().filter(|line| !line.starts_with("# HELP"));
         let expected = "\
 # TYPE emqx_connections_count gauge
@@ -121,7 +121,7 @@ emqx_table_entries{table=\"members\"} 1
     fn labels_that_users_choose_are_escaped() {
         let delays = Values::Histogram { bounds: &[], counts: vec![2], sum: 1.5 };
         let values = Values::Series(vec![(vec![("rule", "a\"\\".into())], delays)]);
-        let text = exposition(&[Metric::new("d", Kind::Histogram, "Help.", values)]);
+        let text = prometheus_text(&[Metric::new("d", Kind::Histogram, "Help.", values)]);
         assert!(text.contains(r#"emqx_d_bucket{rule="a\"\\",le="+Inf"} 2"#), "{text}");
     }
 
@@ -133,6 +133,6 @@ emqx_table_entries{table=\"members\"} 1
             "packets": {"emqx_packets_connect": 3, "emqx_bytes_sent": 3_000_000_000_000_u64},
             "messages": {}, "delivery": {}, "client": {}, "session": {},
         });
-        assert_eq!(by_group(&metrics()), expected);
+        assert_eq!(grouped_metrics_json(&metrics()), expected);
     }
 }

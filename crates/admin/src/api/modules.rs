@@ -9,19 +9,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
-use crate::plugins::handle::{ModuleChange, ModuleChanged};
+use crate::plugins::handle::{ModuleChange, ModuleChangeResult};
 use crate::plugins::switches;
 use crate::plugins::table::{Plugin, ROWS};
-use crate::rest::refusal::blocking;
-use crate::rest::schema::OrDone;
+use crate::rest::refusal::run_blocking;
+use crate::rest::schema::OptionalData;
 use crate::rest::{
     Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
-/// The `result` of a change that counts from the next start.
+/// The `result` of a change that takes effect at the next start of the node.
 pub const NEXT_START: &str = "next_start";
-/// Time limit for a change on another node, which waits for its disk and may hash passwords.
+/// Time limit for a module change on another node, which waits for its disk and may hash passwords.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit for the warnings of another node. Nodes of earlier releases never answer.
 const WARNINGS_LIMIT: Duration = Duration::from_secs(2);
@@ -29,18 +29,18 @@ const WARNINGS_LIMIT: Duration = Duration::from_secs(2);
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/modules" list(Modules), "Lists the modules of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
     GET "/api/v4/nodes/{node}/modules" list(Modules), "Lists the modules of one node." -> Vec<Module>;
-    PUT "/api/v4/modules/{name}/{change}" change(Modules), "Switches a module on all running nodes; on the Unix socket on this node. `change` is load, unload, or reload, which reads its files again." -> OrDone<Later>;
-    PUT "/api/v4/nodes/{node}/modules/{name}/{change}" change(Modules), "Switches a module on one node." -> OrDone<Later>;
+    PUT "/api/v4/modules/{name}/{change}" change(Modules), "Switches a module on all running nodes; on the Unix socket on this node. `change` is load, unload, or reload, which reads its files again." -> OptionalData<Later>;
+    PUT "/api/v4/nodes/{node}/modules/{name}/{change}" change(Modules), "Switches a module on one node." -> OptionalData<Later>;
     GET "/api/v4/plugins" list(Plugins), "Lists the plugins of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
     GET "/api/v4/nodes/{node}/plugins" list(Plugins), "Lists the plugins of one node." -> Vec<Module>;
-    PUT "/api/v4/plugins/{name}/{change}" change(Plugins), "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OrDone<Later>;
-    PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change(Plugins), "Switches a plugin on one node." -> OrDone<Later>;
+    PUT "/api/v4/plugins/{name}/{change}" change(Plugins), "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OptionalData<Later>;
+    PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change(Plugins), "Switches a plugin on one node." -> OptionalData<Later>;
     GET "/api/v4/nodes/{node}/plugins/{name}/warnings" show_warnings, "Lists the ways in which strangers would get in if the node loaded this plugin now." -> Vec<String>;
 };
 
 query_table! {
     "Modules" ListModules(list: ModuleList) -> Vec<Module> = |admin| local_modules(&admin.node, list);
-    "ChangeModule" ChangeModule(list: ModuleList, name: String, change: ModuleChange) -> ModuleChanged = |admin| change_local(admin, list, &name, change).await;
+    "ChangeModule" ChangeModule(list: ModuleList, name: String, change: ModuleChange) -> ModuleChangeResult = |admin| change_local_module(admin, list, &name, change).await;
     "PluginWarnings" PluginWarnings(name: String) -> Vec<String> = |admin| local_warnings(&admin.node, name).await;
 }
 
@@ -55,16 +55,16 @@ pub struct Module {
     pub kind: Option<String>,
 }
 
-/// Requests without a node are about all nodes on the ports, and about this one on the Unix socket.
+/// Returns the nodes of a request. If it names no node: all nodes on the HTTP ports, this node on the Unix socket.
 fn scope(request: &Request) -> Scope {
     match request.scope() {
-        Scope::Cluster if !request.is_classic() => Scope::ThisNode,
+        Scope::Cluster if !request.needs_emqx4_format() => Scope::ThisNode,
         scope => scope,
     }
 }
 
 async fn list(admin: &Admin, list: ModuleList, request: Request) -> Result<Answer> {
-    let all = query::all(admin, scope(&request), ListModules(list)).await?;
+    let all = query::ask_scope(admin, scope(&request), ListModules(list)).await?;
     Answer::by_node(&scope(&request), all, |(node, all)| match list {
         Modules => NodeModules { node, modules: Some(all), plugins: None },
         Plugins => NodeModules { node, modules: None, plugins: Some(all) },
@@ -105,14 +105,15 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let query = ChangeModule(list, request.path_part("name"), change);
-    let answer = summary(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
+    let answer =
+        combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
     let warnings = match change {
         ModuleChange::Unload => Vec::new(),
-        // The change is made, also if its node has gone since.
+        // Ignore an error: the change is already made, even if its node has stopped since then.
         _ => warnings(admin, &request).await.unwrap_or_default(),
     };
     match answer {
-        // Scripts of release 0.2 read the result of a reload.
+        // Scripts written for release 0.2 read the field `result` in the answer to a reload.
         Answer::Done if !warnings.is_empty() || (list, change) == (Plugins, ModuleChange::Reload) => {
             Ok(Answer::data(&Later { result: "ok" })?.with_warnings(&warnings))
         }
@@ -124,10 +125,10 @@ async fn show_warnings(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&warnings(admin, &request).await?)
 }
 
-/// Returns the warnings of the nodes of a request about its plugin or module, each text once.
+/// Collects the warnings about the request's plugin or module from the request's nodes, without duplicates.
 async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
     let name = request.path_part("name");
-    if name != auth::FILE_MODULE && !config::Exposure::is_possible_by(&name) {
+    if name != auth::FILE_MODULE && !config::Exposure::can_be_caused_by(&name) {
         return Ok(Vec::new());
     }
     let all = query::try_all(admin, scope(request), WARNINGS_LIMIT, PluginWarnings(name)).await?;
@@ -135,7 +136,7 @@ async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
     Ok(Vec::from_iter(lines))
 }
 
-/// Reads the file of a plugin as a load does, and changes nothing.
+/// Returns the warnings that loading a plugin would cause. Reads its file as a load does, but changes nothing.
 async fn local_warnings(node: &Node, name: String) -> Vec<String> {
     let running = node.settings();
     let read = move || {
@@ -144,28 +145,33 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
         }
         let section = ROWS.iter().find(|row| row.name == name)?.section;
         let mut modules = running.modules.clone();
-        modules.plugins.change(&name, Switch::On);
+        modules.plugins.set_and_move_to_end(&name, Switch::On);
         let loaded = config::reload(&running, &modules, section, running.layers.cluster.clone()).ok()?;
         Some(loaded.exposures().into_iter().filter(|it| it.name == name).map(|it| it.text).collect())
     };
-    blocking(read).await.ok().flatten().unwrap_or_default()
+    run_blocking(read).await.ok().flatten().unwrap_or_default()
 }
 
 /// Combines the results of a change on several nodes.
-fn summary(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<Answer> {
+fn combine_change_results(
+    results: Vec<(String, query::Outcome<ChangeModule>)>,
+    request: &Request,
+) -> Result<Answer> {
     let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
     for (name, changed) in results {
-        // A silent node may still accept an old secret, so its silence is no success.
-        let silent = |_| ModuleChanged::refused("nodedown", format!("{name} has not confirmed the change"));
+        // A node that does not answer may still accept an old secret, so a missing answer is a failure.
+        let silent =
+            |_| ModuleChangeResult::refused("nodedown", format!("{name} has not confirmed the change"));
         match changed.unwrap_or_else(silent) {
-            ModuleChanged::Now => is_changed = true,
-            ModuleChanged::AtNextStart => (is_changed, is_later) = (true, true),
+            ModuleChangeResult::Now => is_changed = true,
+            ModuleChangeResult::AtNextStart => (is_changed, is_later) = (true, true),
             // A node that was in the wanted state must not hide the failure of another one.
-            ModuleChanged::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {}
-            ModuleChanged::Refused { error, message } => {
-                // An answer on the ports has only this field, and a word alone does not say what to mend.
+            ModuleChangeResult::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {
+            }
+            ModuleChangeResult::Refused { error, message } => {
+                // On the HTTP ports an answer has only the `error` text, and a single word does not tell what to fix.
                 let needs_reason =
-                    request.is_classic() && (error.ends_with("failed") || error == "bad_rules");
+                    request.needs_emqx4_format() && (error.ends_with("failed") || error == "bad_rules");
                 let error = if needs_reason { format!("{error} on {name}: {message}") } else { error };
                 refusal = Some(Refusal { node: Some(name), ..Refusal::new(Code::Unknown, error, message) });
             }
@@ -180,15 +186,22 @@ fn summary(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Reque
     if is_later { Answer::data(&Later { result: NEXT_START }) } else { Answer::ok() }
 }
 
-async fn change_local(admin: &Admin, list: ModuleList, name: &str, change: ModuleChange) -> ModuleChanged {
+async fn change_local_module(
+    admin: &Admin,
+    list: ModuleList,
+    name: &str,
+    change: ModuleChange,
+) -> ModuleChangeResult {
     match ROWS.iter().position(|row| row.list() == list && row.name == name) {
         Some(row) => admin.plugins.change(row, change).await,
-        None if name == auth::LUA_PLUGIN => ModuleChanged::refused(
+        None if name == auth::LUA_PLUGIN => ModuleChangeResult::refused(
             "not_supported",
             format!("FlockMQ has no {name}. {}", auth::LUA_REPLACEMENT),
         ),
-        None if name == "emqx_exproto" => ModuleChanged::refused("not_supported", config::EXPROTO_REFUSAL),
-        None => ModuleChanged::refused("not_found", format!("FlockMQ has no {name}")),
+        None if name == "emqx_exproto" => {
+            ModuleChangeResult::refused("not_supported", config::EXPROTO_REFUSAL)
+        }
+        None => ModuleChangeResult::refused("not_found", format!("FlockMQ has no {name}")),
     }
 }
 
@@ -198,9 +211,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_answer_says_if_an_earlier_release_changes_only_at_its_next_start() {
-        let results =
-            [ModuleChanged::Now, ModuleChanged::AtNextStart].map(|result| ("e@h".into(), Ok(result)));
-        let answer = summary(results.into(), &crate::tests::request("").await);
+        let results = [ModuleChangeResult::Now, ModuleChangeResult::AtNextStart]
+            .map(|result| ("e@h".into(), Ok(result)));
+        let answer = combine_change_results(results.into(), &crate::tests::request("").await);
         assert!(
             matches!(answer, Ok(Answer::Json(json)) if json == br#"{"code":0,"data":{"result":"next_start"}}"#)
         );

@@ -1,4 +1,4 @@
-//! The load of the nodes over time, for charts, and the tasks that record, copy and save it.
+//! The load history of the nodes, for charts, and the tasks that record it, copy it from peers and save it.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -20,7 +20,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Time after which the history is compared with that of a peer again.
+/// Interval between two comparisons of the load history with that of a peer.
 const COMPARE_EVERY: Duration = Duration::from_secs(300);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -32,30 +32,32 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     /// The steps that ended after a time.
-    "Monitor" ReadSteps(since: u64) -> NodeMonitor = |admin| admin.load.lock().own(since, now());
-    "LoadTicks1" CountTicks -> BTreeMap<String, u32> = |admin| admin.load.lock().tick_counts(now());
+    "Monitor" ReadSteps(since: u64) -> NodeMonitor = |admin| admin.load.lock().own_samples_since(since, now_ms());
+    "LoadTicks1" CountTicks -> BTreeMap<String, u32> = |admin| admin.load.lock().tick_counts(now_ms());
     "LoadTimeline1" ReadTimeline(node: String) -> Timeline = |admin| admin.load.lock().timeline(&node);
 }
 
-fn now() -> u64 {
+fn now_ms() -> u64 {
     Clock::epoch().0
 }
 
 async fn monitor(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadSteps(request.number("since")?.unwrap_or(0))).await?;
+    let all =
+        query::ask_scope(admin, request.scope(), ReadSteps(request.query_number("since")?.unwrap_or(0)))
+            .await?;
     Answer::of_cluster(&all.into_iter().map(|(_, monitor)| monitor).collect::<Vec<_>>())
 }
 
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
-    let since = request.number("since")?.unwrap_or(0);
-    let span_ms = request.number("span")?.unwrap_or(3_600).saturating_mul(1_000);
+    let since = request.query_number("since")?.unwrap_or(0);
+    let span_ms = request.query_number("span")?.unwrap_or(3_600).saturating_mul(1_000);
     if !(1..=SPAN_MS_MAX).contains(&span_ms) {
         return Err(Refusal::bad_parameter(format!("span must be 1 to {} seconds", SPAN_MS_MAX / 1_000)));
     }
     let node = request.query("node").filter(|node| !node.is_empty());
     let node = node.map(|node| if node == "self" { &admin.node.name } else { node });
-    copy_new_steps(admin).await;
-    let now = now();
+    copy_new_peer_samples(admin).await;
+    let now = now_ms();
     let all = admin.load.lock().read(node, since.max(now.saturating_sub(span_ms)), now);
     Answer::of_cluster(&all)
 }
@@ -65,17 +67,17 @@ async fn latest(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&all)
 }
 
-/// Keeps the history for as long as it is polled. Neither a slow disk nor a silent peer delays the steps of this node.
-pub async fn keep_history(admin: Arc<Admin>) {
-    let has_left = admin.node.signal(|event| matches!(event, NodeEvent::Wiped));
+/// Records, copies and saves the load history. Neither a slow disk nor an unresponsive peer delays this node's samples.
+pub async fn run_load_history(admin: Arc<Admin>) {
+    let has_left = admin.node.notify_on_events(|event| matches!(event, NodeEvent::Wiped));
     let (reader, has_changed) = (admin.clone(), Notify::new());
     let load = move || HistoryFile::load(&reader.node.settings().node.data_dir, &reader.load);
     let Ok(file) = spawn_blocking(load).await else { return };
     let copy = async {
         loop {
-            // The peers have ended their steps by then.
-            after_next_tick(1_000).await;
-            copy_new_steps(&admin).await;
+            // One second after a tick, the peers have taken their samples.
+            sleep_past_next_tick(1_000).await;
+            copy_new_peer_samples(&admin).await;
             has_changed.notify_one();
         }
     };
@@ -87,33 +89,33 @@ pub async fn keep_history(admin: Arc<Admin>) {
         }
     };
     tokio::join!(
-        record(&admin, &has_changed),
+        record_samples(&admin, &has_changed),
         copy,
         fill_gaps(&admin),
         forget,
-        save(&admin, file, &has_changed)
+        save_on_change(&admin, file, &has_changed)
     );
 }
 
-/// Waits for at least half a tick, until `delay_ms` after the end of a tick. All nodes measure at the same time, so a client that
-/// moves counts once.
-async fn after_next_tick(delay_ms: u64) {
-    let passed = (now() + TICK_MS / 2 - delay_ms) % TICK_MS;
+/// Sleeps until `delay_ms` after the end of a 10 s tick, and for at least half a tick. All nodes take their samples at the
+/// same time, so a client that moves between nodes is counted once.
+async fn sleep_past_next_tick(delay_ms: u64) {
+    let passed = (now_ms() + TICK_MS / 2 - delay_ms) % TICK_MS;
     tokio::time::sleep(Duration::from_millis(TICK_MS / 2 + TICK_MS - passed)).await;
 }
 
-async fn record(admin: &Admin, has_changed: &Notify) {
+async fn record_samples(admin: &Admin, has_changed: &Notify) {
     let mut sampler = Sampler::new(Instant::now());
     loop {
-        after_next_tick(0).await;
+        sleep_past_next_tick(0).await;
         let snapshot = admin.metrics.sample().await;
-        let values = sampler.sample(&snapshot, host::process_time(), Instant::now());
-        admin.load.lock().end_step(values, now());
+        let values = sampler.sample(&snapshot, host::process_cpu_time(), Instant::now());
+        admin.load.lock().add_own_sample(values, now_ms());
         has_changed.notify_one();
     }
 }
 
-async fn save(admin: &Arc<Admin>, mut file: HistoryFile, has_changed: &Notify) {
+async fn save_on_change(admin: &Arc<Admin>, mut file: HistoryFile, has_changed: &Notify) {
     loop {
         has_changed.notified().await;
         let admin = admin.clone();
@@ -132,8 +134,8 @@ async fn running_peers(admin: &Admin) -> Vec<String> {
     nodes
 }
 
-/// Asks all peers at once. A peer that does not answer is asked for the same steps next time.
-async fn copy_new_steps(admin: &Admin) {
+/// Copies the new load samples of all peers at once. A peer that does not answer is asked for the same samples next time.
+async fn copy_new_peer_samples(admin: &Admin) {
     let ask = |peer: String| {
         let since = admin.load.lock().copied_until(&peer);
         (query::send(&admin.node, &peer, query::TIMEOUT, &ReadSteps(since)), peer)
@@ -141,19 +143,19 @@ async fn copy_new_steps(admin: &Admin) {
     let pending: Vec<_> = running_peers(admin).await.into_iter().map(ask).collect();
     for (reply, peer) in pending {
         match reply.await {
-            Some(Ok(monitor)) => admin.load.lock().copy(&peer, &monitor, now()),
-            _ => silent::note([peer]),
+            Some(Ok(monitor)) => admin.load.lock().add_peer_samples(&peer, &monitor, now_ms()),
+            _ => silent::record_nodes([peer]),
         }
     }
 }
 
-/// Fetches the steps from the time before this node joined, or in which it was down or cut off.
+/// Fetches the load samples from before this node joined, and from times when it was down or partitioned.
 async fn fill_gaps(admin: &Admin) {
     let mut compared = BTreeMap::<String, Instant>::new();
-    let members_changed = admin.node.signal(|event| matches!(event, NodeEvent::MembersChanged));
+    let members_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged));
     loop {
-        // The new steps are copied by then, so a difference is a real gap.
-        after_next_tick(2_000).await;
+        // Two seconds after a tick the new samples are copied, so a difference from a peer is a real gap.
+        sleep_past_next_tick(2_000).await;
         if pin!(members_changed.notified()).enable() {
             compared.clear();
         }
@@ -165,7 +167,7 @@ async fn fill_gaps(admin: &Admin) {
         for (reply, peer) in pending {
             // A peer of an earlier release does not reply.
             if let Some(Ok(counts)) = reply.await
-                && fetch_longer(admin, &peer, counts).await.is_some()
+                && fetch_longer_timelines(admin, &peer, counts).await.is_some()
             {
                 compared.insert(peer, Instant::now());
             }
@@ -173,9 +175,9 @@ async fn fill_gaps(admin: &Admin) {
     }
 }
 
-/// Merges the timelines of which a peer has more ticks. `None` if the peer stops answering.
-async fn fetch_longer(admin: &Admin, peer: &str, counts: BTreeMap<String, u32>) -> Option<()> {
-    let own = admin.load.lock().tick_counts(now());
+/// Fetches and merges each timeline for which a peer has more samples than this node. `None` if the peer stops answering.
+async fn fetch_longer_timelines(admin: &Admin, peer: &str, counts: BTreeMap<String, u32>) -> Option<()> {
+    let own = admin.load.lock().tick_counts(now_ms());
     for (node, count) in counts.into_iter().take(NODES_MAX) {
         if count > own.get(&node).copied().unwrap_or(0) && NodeName::parse(&node).is_ok() {
             let copy =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
-use node::{Availability, Node, Phase};
+use node::{Availability, LifecyclePhase, Node};
 use platform::product::{PRODUCT, VERSION};
 use platform::{Clock, format, host};
 use schemars::JsonSchema;
@@ -31,7 +31,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: why_closed(&admin.node).is_some(), can_drain: true };
+    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: unavailable_reason(&admin.node).is_some(), can_drain: true };
     "Node" ReadInfo -> RunningNode = |admin| local_info(admin).await;
     "Stats" ReadStats -> BTreeMap<String, u64> = |admin| admin.metrics.stats().await;
     "Metrics" ReadCounters -> BTreeMap<String, u64> = |admin| admin.metrics.counters().await;
@@ -136,24 +136,24 @@ async fn status(admin: &Admin, _: Request) -> Result<Answer> {
 pub(super) struct BrokerReply {
     #[serde(flatten)]
     pub broker: Broker,
-    /// The node lets no client in. Earlier versions do not send it.
+    /// True if the node accepts no clients. Earlier versions do not send this field.
     #[serde(default)]
     pub is_closed: bool,
-    /// The node knows the queries about evacuation, rebalancing and changes of settings.
+    /// True if the node supports the queries for evacuation, rebalancing and changes of settings.
     #[serde(default)]
     pub can_drain: bool,
 }
 
 async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadBroker).await?;
+    let all = query::ask_scope(admin, request.scope(), ReadBroker).await?;
     let all = all.into_iter().map(|(node, reply)| (node, reply.broker)).collect();
     Answer::by_node(&request.scope(), all, |(_, broker)| broker)
 }
 
 async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
     let replies = match query::try_all(admin, request.scope(), query::TIMEOUT, ReadInfo).await {
-        // For 4.4 this is no failure.
-        Err(Refusal { error, node: Some(node), .. }) if request.is_classic() => {
+        // As in EMQ X 4.4, a node that is down is reported in the data, and the request succeeds.
+        Err(Refusal { error, node: Some(node), .. }) if request.needs_emqx4_format() => {
             return Answer::data(&NodeInfo::Silent { node, error });
         }
         replies => replies?,
@@ -165,24 +165,24 @@ async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
     if request.scope() != Scope::Cluster {
         return Answer::data(&running.next());
     }
-    let stopped = admin.node.status().await.stopped_nodes.into_iter();
+    let stopped = admin.node.cluster_status().await.stopped_nodes.into_iter();
     let stopped =
         stopped.map(|node| NodeInfo::Stopped { name: node.clone(), node, node_status: "Stopped".into() });
     Answer::data(&running.chain(stopped).collect::<Vec<_>>())
 }
 
-/// The refusal of 4.4 for the metrics of a node that is down has no number.
-fn unnumbered(refusal: Refusal) -> Refusal {
+/// Removes the error code from a `nodedown` error, because 4.4 has none for the metrics of a node that is down.
+fn without_nodedown_code(refusal: Refusal) -> Refusal {
     if refusal.error == "nodedown" { Refusal { code: Code::Unnumbered, ..refusal } } else { refusal }
 }
 
 async fn stats(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadStats).await.map_err(unnumbered)?;
+    let all = query::ask_scope(admin, request.scope(), ReadStats).await.map_err(without_nodedown_code)?;
     Answer::by_node(&request.scope(), all, |(node, stats)| NodeStats { node, stats })
 }
 
 async fn metrics(admin: &Admin, request: Request) -> Result<Answer> {
-    let all = query::all(admin, request.scope(), ReadCounters).await.map_err(unnumbered)?;
+    let all = query::ask_scope(admin, request.scope(), ReadCounters).await.map_err(without_nodedown_code)?;
     Answer::by_node(&request.scope(), all, |(node, metrics)| NodeMetrics { node, metrics })
 }
 
@@ -190,7 +190,7 @@ async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
     let map = |entries: &[(&str, Value)]| -> Map<String, Value> {
         entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
     };
-    let load = host::load();
+    let load = host::load_averages();
     let (used, virtual_size) = host::memory();
     let (open, max) = host::descriptors();
     let threads = admin.node.shards.len() as u64 + 2;
@@ -222,7 +222,7 @@ async fn local_broker(admin: &Admin) -> Broker {
 async fn local_info(admin: &Admin) -> RunningNode {
     let stats = admin.metrics.stats().await;
     let count = |name: &str| stats.get(name).copied().unwrap_or(0);
-    let load = host::load();
+    let load = host::load_averages();
     let (used, _) = host::memory();
     let (open, max) = host::descriptors();
     RunningNode {
@@ -245,22 +245,25 @@ async fn local_info(admin: &Admin) -> RunningNode {
     }
 }
 
-/// The reason why this node should get no new client, apart from its problems.
-pub(super) fn why_closed(node: &Node) -> Option<&'static str> {
+/// Returns the reason why this node should get no new clients, if there is one. Alarms are not considered.
+pub(super) fn unavailable_reason(node: &Node) -> Option<&'static str> {
     match node.phase() {
-        Phase::Starting => Some("the node starts, and its listeners are not open yet"),
-        Phase::Stopping => Some("the node stops"),
-        Phase::Running if node.availability() != Availability::Serving => {
+        LifecyclePhase::Starting => Some("the node starts, and its listeners are not open yet"),
+        LifecyclePhase::Stopping => Some("the node stops"),
+        LifecyclePhase::Running if node.availability() != Availability::Serving => {
             Some("the node gives its clients to other nodes")
         }
-        Phase::Running if node.shared.is_closed.load(Ordering::Acquire) => {
+        LifecyclePhase::Running if node.shared.is_closed.load(Ordering::Acquire) => {
             Some("the node has not finished joining its cluster")
         }
-        Phase::Running
-            if !node.listeners.each().any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
+        LifecyclePhase::Running
+            if !node
+                .listeners
+                .all_with_status()
+                .any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
         {
             Some("all listeners are closed")
         }
-        Phase::Running => None,
+        LifecyclePhase::Running => None,
     }
 }

@@ -1,21 +1,21 @@
 //! The list of all paths, and the OpenAPI document that is made from the tables of endpoints and the types in them.
 //!
-//! The document describes the answers on the ports. Some answers on the Unix socket say more.
+//! The document describes the answers on the HTTP ports. Some answers on the Unix socket have more fields.
 
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::topics::{TOPICS, Topic, endpoints};
+use super::topics::{EndpointGroup, TOPICS, endpoints};
 use crate::http::paths::{OPEN, has_path};
-use crate::rest::schema::{Bare, enveloped};
+use crate::rest::schema::{Unwrapped, envelope_schema};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4" index, "Lists all paths." -> Vec<IndexRow>;
-    GET "/api/v4/openapi.json" document, "Returns the OpenAPI document of these paths." -> Bare<Map<String, Value>>;
+    GET "/api/v4/openapi.json" document, "Returns the OpenAPI document of these paths." -> Unwrapped<Map<String, Value>>;
 };
 
 /// `GET /`, with the names of 4.4.
@@ -32,13 +32,18 @@ async fn index(_: &Admin, _: Request) -> Result<Answer> {
     let rows = endpoints().filter_map(|row| {
         let path = row.path.strip_prefix("/api/v4").filter(|path| !path.is_empty())?;
         let path = path.replace('{', ":").replace('}', "");
-        Some(IndexRow { name: name(row)?, path, method: row.method.to_string(), descr: row.description })
+        Some(IndexRow {
+            name: endpoint_name(row)?,
+            path,
+            method: row.method.to_string(),
+            descr: row.description,
+        })
     });
     Answer::data(&rows.collect::<Vec<_>>())
 }
 
-/// The name of an endpoint in 4.4, or else its id in the OpenAPI document.
-fn name(row: &Endpoint) -> Option<String> {
+/// Returns the name of an endpoint in EMQ X 4.4, or else its operation id in the OpenAPI document.
+fn endpoint_name(row: &Endpoint) -> Option<String> {
     let start = format!("{} {} ", row.method, row.path);
     let classic = include_str!("names-of-4.4.txt").lines().find_map(|line| line.strip_prefix(&start));
     classic.map(str::to_owned).or_else(|| operation_id(row))
@@ -51,14 +56,14 @@ fn operation_id(row: &Endpoint) -> Option<String> {
 }
 
 async fn document(_: &Admin, request: Request) -> Result<Answer> {
-    let mut document = describe(request.port);
+    let mut document = build_document(request.port);
     if request.port == Some(auth::AccountKind::User) {
         document["paths"]["/api/v4/auth"] = login_operations();
     }
     Ok(Answer::Json(document.to_string().into_bytes()))
 }
 
-/// The login of the dashboard. It belongs to the port, and is in no table of endpoints.
+/// Describes the login operations of the dashboard. Its port handles them directly, so they are in no table of endpoints.
 fn login_operations() -> Value {
     let text = json!({"type": "string"});
     let user = json!({"data": {"type": ["object", "null"], "properties": {"username": text, "role": text}}});
@@ -73,7 +78,7 @@ fn login_operations() -> Value {
             "operationId": format!("{method}_auth"),
             "description": description,
             "security": [],
-            "responses": {"200": {"description": "The answer.", "content": enveloped(fields)}},
+            "responses": {"200": {"description": "The answer.", "content": envelope_schema(fields)}},
         });
     }
     let fields = json!({"username": text, "password": text});
@@ -82,18 +87,18 @@ fn login_operations() -> Value {
     all
 }
 
-/// Describes the paths of a port, or those of the Unix socket.
-fn describe(port: Option<auth::AccountKind>) -> Value {
+/// Builds the OpenAPI document for the paths of an HTTP port, or with `None` of the Unix socket.
+fn build_document(port: Option<auth::AccountKind>) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
         settings.meta_schema = None;
     });
     let mut answers = settings.clone().for_serialize().into_generator();
-    // A type may have more fields in an answer than a body needs. So bodies have schemas of their own.
+    // A type may have more fields in an answer than a request body needs. So request bodies have separate schemas.
     let in_place = settings.with(|settings| settings.inline_subschemas = true);
     let mut bodies = in_place.for_deserialize().into_generator();
     let mut paths = json!({});
-    for Topic(tag, rows, _) in TOPICS {
+    for EndpointGroup(tag, rows, _) in TOPICS {
         for row in rows.iter().filter(|row| port.is_none_or(|kind| has_path(kind, row.path))) {
             paths[row.path][row.method.as_str().to_ascii_lowercase()] =
                 operation(tag, row, &mut answers, &mut bodies);
@@ -130,7 +135,7 @@ fn describe(port: Option<auth::AccountKind>) -> Value {
     })
 }
 
-/// The description of one endpoint.
+/// Returns the OpenAPI operation object of one endpoint.
 fn operation(
     tag: &str,
     row: &Endpoint,
@@ -189,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_document_has_all_paths_and_no_dangling_reference() {
-        let document = describe(None);
+        let document = build_document(None);
         let mut ids = std::collections::BTreeSet::new();
         each_object(&document, &mut |fields| {
             if let Some(reference) = fields.get("$ref").and_then(Value::as_str) {
@@ -207,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_port_describes_only_its_own_paths() {
-        let paths = |kind| describe(Some(kind))["paths"].take();
+        let paths = |kind| build_document(Some(kind))["paths"].take();
         let (users, applications) = (paths(auth::AccountKind::User), paths(auth::AccountKind::Application));
         assert!(users["/api/v4/apps"].is_object() && users["/status"].is_null());
         assert!(applications["/api/v4/apps"].is_null() && applications["/status"].is_object());

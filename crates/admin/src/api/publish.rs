@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::rest::request::present;
-use crate::rest::schema::OrDone;
+use crate::rest::schema::OptionalData;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
-/// Longest text in an MQTT packet, in bytes.
+/// Maximum length of a string in an MQTT packet, in bytes.
 const TEXT_BYTES_MAX: usize = 65_535;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OrDone<MessageIds>;
+    POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OptionalData<MessageIds>;
     POST "/api/v4/mqtt/publish_batch" publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
 };
 
@@ -67,13 +67,13 @@ enum MessageIds {
     MsgIds(Vec<String>),
 }
 
-/// Returns a unique id in the form of 4.4, which begins with the time in microseconds. The message does not carry it.
+/// Returns a unique message id in the format of 4.4, which begins with the time in microseconds. It is only for the answer.
 fn message_id() -> String {
     format!("{:016X}{:016X}", Clock::epoch().0 * 1_000, u64::from_be_bytes(platform::random::bytes()))
 }
 
-/// Returns the fields of an optional object. PHP and Lua write an empty one as `[]`.
-fn fields(object: &Value) -> Result<Option<&Map<String, Value>>> {
+/// Returns the fields of an optional JSON object. PHP and Lua write an empty object as `[]`.
+fn optional_object_fields(object: &Value) -> Result<Option<&Map<String, Value>>> {
     match object {
         Value::Object(fields) => Ok(Some(fields)),
         Value::Null => Ok(None),
@@ -87,7 +87,7 @@ fn bad_params() -> Refusal {
 }
 
 impl PublishJson {
-    /// Returns a message for each valid topic. As in 4.4 the others are left out.
+    /// Returns a message for each valid topic. As in 4.4, invalid topics are skipped.
     fn messages(self) -> Result<Vec<Message>> {
         let Value::String(topics) = self.topic.or(self.topics).unwrap_or("".into()) else {
             return Err(bad_params());
@@ -108,7 +108,8 @@ impl PublishJson {
             Some(Value::String(text)) => text.into_bytes(),
             Some(other) => other.to_string().into_bytes(),
         };
-        let (properties, expiry) = properties(fields(&self.properties)?, &self.user_properties)?;
+        let (properties, expiry) =
+            encode_properties(optional_object_fields(&self.properties)?, &self.user_properties)?;
         let message = |topic| MessageRef {
             topic,
             payload: &payload,
@@ -129,15 +130,15 @@ impl PublishJson {
     }
 }
 
-/// Encodes the properties, and returns them with the lifetime of the message.
-fn properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
+/// Encodes the MQTT properties, and returns them with the message expiry interval.
+fn encode_properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
     let (mut out, mut expiry) = (Vec::new(), None);
     if named.is_some_and(Map::is_empty) {
         return Err(bad_params());
     }
     let text = |value: &Value| value.as_str().filter(|text| text.len() <= TEXT_BYTES_MAX).map(str::to_owned);
     let put_users = |users: &Value, out: &mut Vec<u8>| {
-        for (name, value) in fields(users)?.into_iter().flatten() {
+        for (name, value) in optional_object_fields(users)?.into_iter().flatten() {
             let value = text(value).unwrap_or_else(|| value.to_string());
             if name.len() > TEXT_BYTES_MAX || value.len() > TEXT_BYTES_MAX {
                 return Err(bad_params());
@@ -153,7 +154,7 @@ fn properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Ve
                 Property::PayloadFormat(format as u8).write(&mut out);
             }
             ("message_expiry_interval", Some(seconds), _) => expiry = Some(seconds),
-            // A subscription has it, not a message: 4.4 takes the number and sends it to nobody.
+            // This property belongs to subscriptions, not to messages. EMQ X 4.4 accepts it and ignores it.
             ("subscription_identifier", Some(_), _) => {}
             ("response_topic", _, Some(text)) => Property::ResponseTopic(&text).write(&mut out),
             ("correlation_data", _, Some(text)) => Property::CorrelationData(text.as_bytes()).write(&mut out),
@@ -202,8 +203,8 @@ async fn publish(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let ids = if is_list { MessageIds::MsgIds(ids.collect()) } else { MessageIds::MsgId(message_id()) };
     let mut data = json!(ids);
-    // On the Unix socket each change has this field.
-    if !request.is_classic() {
+    // On the Unix socket the answer to every change has the field `result`.
+    if !request.needs_emqx4_format() {
         data["result"] = "ok".into();
     }
     Answer::data(&data)
@@ -218,7 +219,7 @@ struct PublishResult {
     message: Option<String>,
 }
 
-/// Publishes what is valid, and returns a code for each message.
+/// Publishes the valid messages of a list, and returns a result code for each message.
 async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut messages, mut results) = (Vec::new(), Vec::new());
     for body in request.body::<Vec<Value>>()? {
@@ -241,7 +242,7 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
 /// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
 async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let node = &admin.node;
-    if node.phase() == node::Phase::Starting || node.shared.is_closed.load(Ordering::Acquire) {
+    if node.phase() == node::LifecyclePhase::Starting || node.shared.is_closed.load(Ordering::Acquire) {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
     }

@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use integration::definition::Resource;
 use integration::delivery::FirstStamps;
-use integration::engine::{ResourceStatus, check_change, check_resource};
+use integration::engine::{ResourceStatus, check_resource, check_resource_change};
 use integration::form::Params;
-use integration::source::Report;
+use integration::source::SourceReport;
 use integration::warnings;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, unknown};
+use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, unknown_id_refusal};
 use crate::ctl::term::json_term;
 use crate::rest::answer::OfNode;
-use crate::rest::schema::{OrDone, Warned};
+use crate::rest::schema::{OptionalData, WithWarnings};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
@@ -26,14 +26,14 @@ use crate::rule_engine::secrets;
 use crate::rule_engine::store::Tables;
 use crate::state::Admin;
 
-/// Longer than the usual time limits of a connection.
+/// Time limit for reconnecting a resource. It is longer than the usual connect timeouts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> Warned<OrDone<ResourceView>> where ["test"];
+    POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> WithWarnings<OptionalData<ResourceView>> where ["test"];
     GET "/api/v4/resources" list, "Lists the resources. With status=nodes each has its status on each node." -> Vec<ResourceView> where ["status"];
     GET "/api/v4/resources/{id}" show, "Returns a resource, and checks it on each node." -> ResourceView;
-    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> Warned<Done>;
+    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> WithWarnings<Done>;
     POST "/api/v4/resources/{id}" reconnect, "Connects a resource again on all nodes." -> Done;
     DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses." -> Done;
     GET "/api/v4/resource_status/{id}" status, "Checks a resource on this node." -> ResourceStatus;
@@ -43,7 +43,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "ResourceStatuses" Statuses -> BTreeMap<String, ResourceStatus> = |admin| last_statuses(admin).await;
     "CheckResource" Check(id: String) -> Option<ResourceStatus> = |admin| admin.integration.engine.resource_status(&id).await;
-    "SourceReport" PollSource(id: String, known: Option<u64>) -> Report = |admin| admin.integration.engine.source_report(&id, known);
+    "SourceReport" PollSource(id: String, known: Option<u64>) -> SourceReport = |admin| admin.integration.engine.source_report(&id, known);
     "FirstStamps" AskGate(id: String, keys: BTreeSet<u64>) -> FirstStamps = |admin| admin.integration.delivery.first_stamps(&id, &keys).await;
     "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
         let engine = admin.integration.engine.clone();
@@ -83,7 +83,7 @@ enum ResourceHealth {
 
 impl ResourceView {
     fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
-        let warnings = warnings::of_resource(&resource);
+        let warnings = warnings::for_resource(&resource);
         let Resource { id, type_name, config, description, .. } = secrets::hide_in_resource(resource);
         ResourceView { id, r#type: type_name, config, description, status, warnings }
     }
@@ -95,14 +95,18 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let id = fields.require(&["type"]).and_then(|()| fields.text("id")).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;
     if is_test(&request, &fields)? {
-        let (resource, warnings) =
-            checked(admin, &tables, &fields, Resource { id: id.unwrap_or_default(), ..Resource::default() })?;
+        let (resource, warnings) = build_checked_resource(
+            admin,
+            &tables,
+            &fields,
+            Resource { id: id.unwrap_or_default(), ..Resource::default() },
+        )?;
         drop(tables);
-        return test(admin, &request, &resource, &warnings).await;
+        return test_connection(admin, &request, &resource, &warnings).await;
     }
-    // Forms send an empty id for none.
-    let id = tables.resources.free_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
-    let (resource, warnings) = checked(
+    // An empty id means no id: web forms send it that way.
+    let id = tables.resources.choose_unused_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
+    let (resource, warnings) = build_checked_resource(
         admin,
         &tables,
         &fields,
@@ -110,18 +114,23 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     )?;
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
-    query::cluster(admin, ApplyRules).await?;
+    query::ask_cluster(admin, ApplyRules).await?;
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
 
-async fn test(admin: &Admin, request: &Request, resource: &Resource, warnings: &[String]) -> Result<Answer> {
+async fn test_connection(
+    admin: &Admin,
+    request: &Request,
+    resource: &Resource,
+    warnings: &[String],
+) -> Result<Answer> {
     let Err(cause) = admin.integration.engine.test_resource(resource).await else {
         return Answer::ok_with_warnings(warnings);
     };
-    let message = if request.is_classic() { "Init resource failure!" } else { &cause };
+    let message = if request.needs_emqx4_format() { "Init resource failure!" } else { &cause };
     Err(Refusal::new(Code::Unreachable, "init_resource", message)
-        .with("fault", json!(integration::fault_kind::FaultKind::of(&cause)))
-        .with("cause", cause)
+        .with_field("fault", json!(integration::fault_kind::FaultKind::from_error_text(&cause)))
+        .with_field("cause", cause)
         .with_warnings(warnings))
 }
 
@@ -130,23 +139,23 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
     let earlier = tables.resources.by_id.get(&id).ok_or_else(missing)?;
     let (fields, name) = (body_fields(&body)?, &earlier.type_name);
-    let (resource, mut warnings) = checked(admin, &tables, &fields, earlier.clone())?;
-    warnings.extend(warnings::of_change(tables.rules.by_id.values(), earlier, &resource));
+    let (resource, mut warnings) = build_checked_resource(admin, &tables, &fields, earlier.clone())?;
+    warnings.extend(warnings::for_resource_change(tables.rules.by_id.values(), earlier, &resource));
     if resource.type_name != *name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }
     // A disabled rule is checked when it is enabled.
     let environment = admin.integration.engine.environment();
     for rule in tables.rules.by_id.values().filter(|rule| rule.enabled) {
-        check_change(rule, earlier, &resource, &environment).map_err(Refusal::bad_arguments)?;
+        check_resource_change(rule, earlier, &resource, &environment).map_err(Refusal::bad_arguments)?;
     }
     if is_test(&request, &fields)? {
         drop(tables);
-        return test(admin, &request, &resource, &warnings).await;
+        return test_connection(admin, &request, &resource, &warnings).await;
     }
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
-    query::cluster(admin, ApplyRules).await?;
+    query::ask_cluster(admin, ApplyRules).await?;
     Answer::ok_with_warnings(&warnings)
 }
 
@@ -155,22 +164,22 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     refuse_if_used(&tables, &id)?;
     admin.rules.remove(&tables.resources, &id).await?;
     drop(tables);
-    query::cluster(admin, ApplyRules).await?;
+    query::ask_cluster(admin, ApplyRules).await?;
     Answer::ok()
 }
 
-/// Returns the resource with the fields of a request, its stored secrets, and its defaults; and the warnings about it.
-fn checked(
+/// Applies the request's fields, the stored secrets and the defaults to a resource, and validates it. Also returns warnings.
+fn build_checked_resource(
     admin: &Admin,
     tables: &Tables,
     fields: &Fields<'_>,
     resource: Resource,
 ) -> Result<(Resource, Vec<String>)> {
     let stored = tables.resources.by_id.get(&resource.id);
-    let mut resource = fields.resource(resource).map_err(Refusal::bad_arguments)?;
+    let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
     secrets::restore_in_resource(&mut resource, stored).map_err(Refusal::bad_arguments)?;
     let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
-    let warnings = [fields.unknown_in_resource(), warnings::of_resource(&resource)].concat();
+    let warnings = [fields.unknown_in_resource(), warnings::for_resource(&resource)].concat();
     outcome.map_err(|why| Refusal::bad_arguments(why).with_warnings(&warnings))?;
     Ok((resource, warnings))
 }
@@ -191,7 +200,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let mut all = admin.rules.lock().await?.resources.all();
     all.sort_by_key(|resource| resource.created_at);
     let replies =
-        if all.is_empty() { Vec::new() } else { query::all(admin, Scope::Cluster, Statuses).await? };
+        if all.is_empty() { Vec::new() } else { query::ask_scope(admin, Scope::Cluster, Statuses).await? };
     let view = |resource: Resource| {
         let mut by_node =
             replies.iter().filter_map(|(node, all)| Some(OfNode::new(node, all.get(&resource.id)?)));
@@ -204,7 +213,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&all.into_iter().map(view).collect::<Vec<_>>())
 }
 
-/// The results of the last checks. It waits a short time for the first check of new resources.
+/// Returns the last health check result of each resource. Waits briefly for the first check of new resources.
 async fn last_statuses(admin: &Admin) -> BTreeMap<String, ResourceStatus> {
     let engine = &admin.integration.engine;
     let first_checks = async {
@@ -227,7 +236,7 @@ async fn of_type(admin: &Admin, request: Request) -> Result<Answer> {
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
     let resource = admin.rules.lock().await?.resources.by_id.get(&id).cloned().ok_or_else(not_found)?;
-    let replies = query::all(admin, Scope::Cluster, Check(id)).await?;
+    let replies = query::ask_scope(admin, Scope::Cluster, Check(id)).await?;
     let by_node = replies.into_iter().filter_map(|(node, status)| Some(OfNode { node, item: status? }));
     Answer::data(&ResourceView::new(resource, Some(ResourceHealth::ByNode(by_node.collect()))))
 }
@@ -235,7 +244,12 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
     Answer::data(
-        &admin.integration.engine.resource_status(&id).await.ok_or_else(|| unknown("Resource", &id))?,
+        &admin
+            .integration
+            .engine
+            .resource_status(&id)
+            .await
+            .ok_or_else(|| unknown_id_refusal("Resource", &id))?,
     )
 }
 
@@ -245,7 +259,7 @@ async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
         query::try_all(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await?
     {
         let cause = match outcome {
-            Ok(status) => status.ok_or_else(|| unknown("Resource", &id))?.last_error,
+            Ok(status) => status.ok_or_else(|| unknown_id_refusal("Resource", &id))?.last_error,
             Err(cause) => Some(cause.to_string()),
         };
         if let Some(cause) = cause {

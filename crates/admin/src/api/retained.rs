@@ -1,7 +1,7 @@
 //! Retained messages.
 
 use base64::Engine;
-use broker::retained::Search;
+use broker::retained::RetainedSearch;
 use node::Node;
 use node::control::message::RecordCommand;
 use platform::Clock;
@@ -13,7 +13,7 @@ use super::publish::properties_json;
 use crate::rest::{Answer, Code, Endpoint, Listing, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
-/// Topics that are looked at while publishers of retained messages wait.
+/// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
 const STEP: usize = 1_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -70,9 +70,9 @@ async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     if !mqtt::topic::valid_filter(filter, None) {
         return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
     }
-    // One more shows whether there is another page.
+    // Fetch one extra topic, to learn whether there is another page.
     let found = matching_topics(node, filter, page.skip().saturating_add(page.limit + 1)).await;
-    Answer::filtered_list(&page.of(found.into_iter()), page)
+    Answer::filtered_list(&page.cut_from(found.into_iter()), page)
 }
 
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {
@@ -105,7 +105,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&Deleted { cleaned: deleted.await.unwrap_or(0) })
 }
 
-/// Returns at most `limit` topics in their order, without the first `skip`.
+/// Returns at most `limit` retained topics in sorted order, after skipping the first `skip`.
 async fn topics_from(node: &Node, skip: usize, limit: usize) -> Vec<String> {
     let mut topics: Vec<String> = Vec::new();
     loop {
@@ -121,7 +121,7 @@ async fn topics_from(node: &Node, skip: usize, limit: usize) -> Vec<String> {
 
 /// Returns the first `limit` topics that match a filter.
 async fn matching_topics(node: &Node, filter: &str, limit: usize) -> Vec<String> {
-    let mut search = Search { filter, after: None, messages_left: STEP, looks_left: STEP };
+    let mut search = RetainedSearch { filter, after: None, messages_left: STEP, looks_left: STEP };
     let (mut topics, mut found): (Vec<String>, _) = (Vec::new(), Vec::new());
     loop {
         let is_more = node.shared.retained.read().matches(&mut search, Clock::epoch(), &mut found);

@@ -1,11 +1,11 @@
-//! The types of actions, resources and events, with the forms of their parameters.
+//! The types of actions, resources and events, with the descriptions of their parameters for input forms.
 
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use integration::catalog::{self, ACTION_TYPES, RESOURCE_TYPES};
 use integration::component::{ActionType, ResourceType};
-use integration::form::{Field, Kind, Label};
+use integration::form::{Field, FieldKind, Label};
 use rules::{Column, EventType};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -62,7 +62,7 @@ struct Translations {
     zh: &'static str,
 }
 
-fn label([en, zh]: Label) -> Translations {
+fn to_translations([en, zh]: Label) -> Translations {
     Translations { en, zh }
 }
 
@@ -76,7 +76,7 @@ async fn actions(_: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn action(_: &Admin, request: Request) -> Result<Answer> {
-    one(&request, catalog::action_type(&request.path_part("name")).map(action_form))
+    answer_or_not_found(&request, catalog::action_type(&request.path_part("name")).map(action_form))
 }
 
 async fn resource_types(_: &Admin, _: Request) -> Result<Answer> {
@@ -84,14 +84,19 @@ async fn resource_types(_: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn resource_type(_: &Admin, request: Request) -> Result<Answer> {
-    one(&request, catalog::resource_type(&request.path_part("name")).map(resource_form))
+    answer_or_not_found(&request, catalog::resource_type(&request.path_part("name")).map(resource_form))
 }
 
-/// For 4.4 an unknown name is an unknown path.
-fn one(request: &Request, found: std::result::Result<impl Serialize, String>) -> Result<Answer> {
+/// Answers with the found type. On the HTTP ports an unknown name gives HTTP 404 like an unknown path, as in 4.4.
+fn answer_or_not_found(
+    request: &Request,
+    found: std::result::Result<impl Serialize, String>,
+) -> Result<Answer> {
     match found {
         Ok(form) => Answer::data(&form),
-        Err(_) if request.is_classic() => Ok(Answer::Text(StatusCode::NOT_FOUND, "Not found.".into())),
+        Err(_) if request.needs_emqx4_format() => {
+            Ok(Answer::Text(StatusCode::NOT_FOUND, "Not found.".into()))
+        }
         Err(why) => Err(Refusal::new(Code::NotFound, "not_found", why)),
     }
 }
@@ -102,8 +107,8 @@ async fn events(_: &Admin, _: Request) -> Result<Answer> {
         event.test_columns().write_json(&mut example);
         EventForm {
             event: event.topic(),
-            title: label(event.title()),
-            description: label(event.description()),
+            title: to_translations(event.title()),
+            description: to_translations(event.description()),
             columns: event.example_columns().into_iter().map(Column::name).collect(),
             test_columns: serde_json::from_slice(&example).expect("a value writes valid JSON"),
             sql_example: event.sql_example(),
@@ -116,7 +121,7 @@ async fn functions(_: &Admin, _: Request) -> Result<Answer> {
 }
 
 fn action_form(row: &ActionType) -> ActionForm {
-    // `$resource` has the position 0.
+    // Position 0 belongs to the field `$resource`, so an action without a resource starts at 1.
     let positions = usize::from(row.resource_types.is_empty())..;
     ActionForm {
         name: row.name,
@@ -124,8 +129,8 @@ fn action_form(row: &ActionType) -> ActionForm {
         category: row.category,
         r#for: row.for_events,
         types: row.resource_types,
-        title: label(row.title),
-        description: label(row.description),
+        title: to_translations(row.title),
+        description: to_translations(row.description),
         params: catalog::fields_of(row).zip(positions).map(field_form).collect(),
     }
 }
@@ -134,34 +139,40 @@ fn resource_form(
     &ResourceType { name, provider, title, description, fields, .. }: &ResourceType,
 ) -> ResourceForm {
     let params = fields.iter().zip(1..).map(field_form).collect();
-    ResourceForm { name, provider, title: label(title), description: label(description), params }
+    ResourceForm {
+        name,
+        provider,
+        title: to_translations(title),
+        description: to_translations(description),
+        params,
+    }
 }
 
 fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
     let mut form = match field.kind {
-        Kind::Text if field.name == "url" => json!({"type": "string", "format": "url"}),
-        Kind::Text | Kind::Duration | Kind::Bytes => json!({"type": "string"}),
-        Kind::LongText => json!({"type": "string", "input": "textarea"}),
-        Kind::Password => json!({"type": "password"}),
-        Kind::Number(..) => json!({"type": "number"}),
-        Kind::Flag => json!({"type": "boolean"}),
-        Kind::Choice(words) => json!({"type": "string", "enum": words}),
-        Kind::Suggested(examples) => {
+        FieldKind::Text if field.name == "url" => json!({"type": "string", "format": "url"}),
+        FieldKind::Text | FieldKind::Duration | FieldKind::Bytes => json!({"type": "string"}),
+        FieldKind::LongText => json!({"type": "string", "input": "textarea"}),
+        FieldKind::Password => json!({"type": "password"}),
+        FieldKind::Number(..) => json!({"type": "number"}),
+        FieldKind::Flag => json!({"type": "boolean"}),
+        FieldKind::Choice(words) => json!({"type": "string", "enum": words}),
+        FieldKind::Suggested(examples) => {
             let examples: Value = examples.parse().unwrap_or_default();
             let first = if examples[0].is_boolean() { "boolean" } else { "number" };
             json!({"type": [first, "string"], "input": "editable_select", "enum": examples})
         }
-        Kind::Object => json!({"type": "object", "schema": {}}),
-        Kind::Rows(fields) => {
+        FieldKind::Object => json!({"type": "object", "schema": {}}),
+        FieldKind::Rows(fields) => {
             let schema: Value = fields.iter().zip(1..).map(field_form).collect();
             json!({"type": "array", "items": {"type": "object", "schema": schema}})
         }
-        Kind::File => json!({"type": "file"}),
+        FieldKind::File => json!({"type": "file"}),
     };
     form["order"] = order.into();
     form["required"] = field.is_required.into();
-    form["title"] = json!(label(field.title));
-    form["description"] = json!(label(field.description));
+    form["title"] = json!(to_translations(field.title));
+    form["description"] = json!(to_translations(field.description));
     if let Some(default) = field.default_value() {
         form["default"] = default;
     }
@@ -206,14 +217,14 @@ name their subject. The buffers include those of web hooks and bridges.
 
     fn row(field: &Field) -> String {
         let value = match field.kind {
-            Kind::Number(min, max) => format!("{min} to {max}"),
-            Kind::Choice(words) => format!("`{}`", words.join("`, `")),
-            Kind::Suggested(_) => "value or template".into(),
-            Kind::LongText => "text".into(),
-            Kind::Rows(fields) => {
+            FieldKind::Number(min, max) => format!("{min} to {max}"),
+            FieldKind::Choice(words) => format!("`{}`", words.join("`, `")),
+            FieldKind::Suggested(_) => "value or template".into(),
+            FieldKind::LongText => "text".into(),
+            FieldKind::Rows(fields) => {
                 format!("`[{{{}}}, …]`", Vec::from_iter(fields.iter().map(|it| it.name)).join(", "))
             }
-            Kind::Flag => "`true`, `false`".into(),
+            FieldKind::Flag => "`true`, `false`".into(),
             other => format!("{other:?}").to_lowercase(),
         };
         let default = match field.default {

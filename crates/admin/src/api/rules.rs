@@ -1,4 +1,4 @@
-//! Rules: their changes, their lists, and the test of a statement. As in 4.4, `code` has the numbers of HTTP.
+//! Endpoints that change and list rules, and test their SQL. As in 4.4, `code` in an answer is an HTTP status number.
 
 mod trial;
 mod view;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use integration::definition::{OnActionFailed, Rule};
-use integration::engine::{self, Invalid, RuleStatus};
+use integration::engine::{self, InvalidRule, RuleStatus};
 use node::NodeEvent;
 use node::control::message::ControlCommand;
 use platform::Clock;
@@ -29,7 +29,7 @@ use crate::state::Admin;
 use trial::OrTested;
 use view::RuleView;
 
-/// Rules in one query for their counters, so that the reply stays small.
+/// Maximum number of rules in one query for counters, so that the reply stays small.
 const RULES_IN_QUERY: usize = 100;
 const SAMPLE_WAIT: Duration = Duration::from_secs(5);
 
@@ -55,7 +55,7 @@ query_table! {
     "RulesDigest" RulesDigest -> Option<[u8; 32]> = |admin| Some(admin.rules.lock().await.ok()?.rules.digest());
     "ResetRuleMetrics" ResetMetrics(id: String) -> () = |admin| admin.integration.engine.reset_metrics(&id);
     "SampleForRule" Sample(sql: String) -> Option<Value> =
-        |admin| engine::sample(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
+        |admin| engine::capture_event(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
 }
 
 #[derive(JsonSchema)]
@@ -77,54 +77,60 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let fields = body_fields(&body)?;
     if is_test(&request, &fields)? {
         let mut warnings = draft_warnings(admin, &fields).await?;
-        // Actions that cannot be read do not fail the test of the statement.
-        let draft = fields.rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
-        return trial::run(admin, Rule { rawsql: sql(&fields)?, ..draft }, request, warnings).await;
+        // Invalid actions only cause a warning: they do not fail the test of the SQL statement.
+        let draft =
+            fields.apply_to_rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
+        return trial::run(admin, Rule { rawsql: required_sql(&fields)?, ..draft }, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;
     let id = tables
         .rules
-        .free_id(fields.text("id").map_err(Refusal::bad_arguments)?)
+        .choose_unused_id(fields.text("id").map_err(Refusal::bad_arguments)?)
         .ok_or_else(already_exists)?;
-    // Rules run and are listed in the order of this time, so two of one millisecond must differ.
+    // Rules run and are listed in the order of `created_at`, so two rules created in one millisecond need different times.
     let now = Clock::epoch().0;
     let times = tables.rules.by_id.values().map(|rule| rule.created_at).filter(|time| *time < now + 1_000);
     let created_at = times.fold(now, |latest, time| latest.max(time + 1));
-    let rule = fields.rule(Rule { id, enabled: true, created_at, ..Rule::default() });
-    let rule = save(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
+    let rule = fields.apply_to_rule(Rule { id, enabled: true, created_at, ..Rule::default() });
+    let rule = check_and_save_rule(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
-    answer(admin, rule, fields.unknown_in_rule()).await
+    answer_with_rule(admin, rule, fields.unknown_in_rule()).await
 }
 
-/// The warnings about the rule of a test. Its actions may be incomplete or missing.
+/// Returns the warnings about a rule that is being tested. Its actions may be incomplete or missing.
 async fn draft_warnings(admin: &Admin, fields: &Fields<'_>) -> Result<Vec<String>> {
-    let rule = fields.rule(Rule::default()).unwrap_or_default();
+    let rule = fields.apply_to_rule(Rule::default()).unwrap_or_default();
     let resources = admin.rules.lock().await?.resources.used_by(&rule);
-    let statement = Statement::compile(&sql(fields)?).map_err(trial::syntax_error)?;
+    let statement = Statement::compile(&required_sql(fields)?).map_err(trial::syntax_error)?;
     Ok([view::warnings_of(&statement, &rule.actions, &resources), fields.unknown_in_rule()].concat())
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let body = request.body()?;
     let fields = body_fields(&body)?;
-    // As in 4.4, the id of the body counts more than that of the path.
+    // As in 4.4, an id in the body takes precedence over the id in the path.
     let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
     let tables = admin.rules.lock().await?;
-    let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown("Rule", &id))?;
-    let rule = save(admin, &tables, fields.rule(earlier.clone()).map_err(Refusal::bad_arguments)?).await?;
-    if let Some(why) = view::unrecorded(&rule).filter(|_| earlier.enabled) {
+    let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown_id_refusal("Rule", &id))?;
+    let rule = check_and_save_rule(
+        admin,
+        &tables,
+        fields.apply_to_rule(earlier.clone()).map_err(Refusal::bad_arguments)?,
+    )
+    .await?;
+    if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| earlier.enabled) {
         tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
     }
     drop(tables);
-    let answer = answer(admin, rule, fields.unknown_in_rule()).await?;
+    let answer = answer_with_rule(admin, rule, fields.unknown_in_rule()).await?;
     delete_former_buffers(admin, &id).await?;
     Ok(answer)
 }
 
-/// Returns when this node runs the same rules as the other running nodes, or one of them cannot tell.
-pub(crate) async fn catch_up(admin: &Admin) {
-    while query::cluster(admin, RulesDigest)
+/// Waits until all running nodes have the same rules, or until the query for their digests fails.
+pub(crate) async fn wait_for_same_rules(admin: &Admin) {
+    while query::ask_cluster(admin, RulesDigest)
         .await
         .is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1]))
     {
@@ -133,25 +139,25 @@ pub(crate) async fn catch_up(admin: &Admin) {
 }
 
 /// Lets a node that has joined a cluster admit clients, once it runs the rules, the web hook and the bridges of that cluster.
-pub(crate) async fn open_after_join(admin: &Admin) {
+pub(crate) async fn admit_clients_after_join(admin: &Admin) {
     let control = &admin.node.control;
     if let Ok(Some(arrived_at)) = control.ask(ControlCommand::AwaitedRules).await {
-        super::settings::rollout::apply_known(admin).await;
+        super::settings::rollout::apply_received_changes(admin).await;
         admin.rules.apply().await;
         let _ = control.ask(|reply| ControlCommand::RulesRun(arrived_at, reply)).await;
     }
 }
 
-/// Does that after each join, for as long as it is polled.
-pub(crate) async fn open_after_joins(admin: Arc<Admin>) {
-    let has_changed = admin.node.signal(|event| matches!(event, NodeEvent::RulesChanged));
+/// Calls [`admit_clients_after_join`] after each join. Runs until the future is dropped.
+pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
+    let has_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::RulesChanged));
     loop {
-        open_after_join(&admin).await;
+        admit_clients_after_join(&admin).await;
         has_changed.notified().await;
     }
 }
 
-/// Deletes the buffers in the Raft log that a rule has no action for. All running nodes have stopped writing to them.
+/// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
 async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
     let tables = admin.rules.lock().await?;
     let kept = tables
@@ -166,12 +172,12 @@ async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
 }
 
 /// Checks a rule, and writes it with the ids and defaults of its actions.
-async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
+async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
     let earlier = tables.rules.by_id.get(&rule.id);
     let named: Vec<_> = rule.all_actions().map(|action| action.id.clone()).collect();
-    // The request may have the parameters as an answer has shown them.
+    // Compare with the masked rule: the request may repeat parameters from an answer, in which secrets are masked.
     inherit_action_ids(&mut rule, earlier.cloned().map(secrets::hide_in_rule).as_ref());
-    // An inherited id is a guess, which must not decide whose acknowledged records are deleted.
+    // An inherited action id is only a guess. A guess must not decide which action's acknowledged records are deleted.
     let removed = earlier
         .into_iter()
         .flat_map(Rule::all_actions)
@@ -191,7 +197,7 @@ async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
         let resources = tables.resources.used_by(&rule);
         engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
             |why| match why {
-                Invalid::Syntax(error) => trial::syntax_error(error),
+                InvalidRule::Syntax(error) => trial::syntax_error(error),
                 other => {
                     let statement = Statement::compile(&rule.rawsql);
                     let warnings = statement.map(|it| view::warnings_of(&it, &rule.actions, &resources));
@@ -206,13 +212,13 @@ async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
-    query::cluster(admin, ApplyRules).await?;
+    query::ask_cluster(admin, ApplyRules).await?;
     delete_former_buffers(admin, &request.path_part("id")).await?;
     Answer::ok()
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
-    answer(admin, find(admin, &request).await?, Vec::new()).await
+    answer_with_rule(admin, find_rule(admin, &request).await?, Vec::new()).await
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
@@ -230,21 +236,21 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     all.sort_by_key(|rule| rule.created_at);
     all.reverse();
     if filter("enable_paging") == Some("false") {
-        return Answer::data(&views(admin, all).await?);
+        return Answer::data(&rule_views_with_counters(admin, all).await?);
     }
-    let Listing { items, count } = page.of(all.into_iter());
-    let listing = Listing { items: views(admin, items).await?, count };
-    if request.is_classic() && !filters.is_empty() {
+    let Listing { items, count } = page.cut_from(all.into_iter());
+    let listing = Listing { items: rule_views_with_counters(admin, items).await?, count };
+    if request.needs_emqx4_format() && !filters.is_empty() {
         Answer::filtered_list(&listing, page)
     } else {
         Answer::list(&listing, page)
     }
 }
 
-/// Compares a rule and its topics with a field of the query.
-type Fits = fn(&Rule, &[String], &str) -> bool;
+/// A filter for the list of rules: true if a rule and its topics match the value of a query parameter.
+type RuleFilter = fn(&Rule, &[String], &str) -> bool;
 
-const FILTERS: &[(&str, Fits)] = &[
+const FILTERS: &[(&str, RuleFilter)] = &[
     ("enabled", |rule, _, word| rule.enabled == (word == "true")),
     ("for", |_, topics, wanted| topics.iter().any(|topic| topic == wanted)),
     ("_like_id", |rule, _, part| rule.id.contains(part)),
@@ -254,18 +260,18 @@ const FILTERS: &[(&str, Fits)] = &[
 ];
 
 async fn reset_metrics(admin: &Admin, request: Request) -> Result<Answer> {
-    query::cluster(admin, ResetMetrics(find(admin, &request).await?.id)).await?;
+    query::ask_cluster(admin, ResetMetrics(find_rule(admin, &request).await?.id)).await?;
     Answer::ok()
 }
 
-/// The first node with an event ends the wait.
+/// Waits on all nodes for an event that matches the rule's `FROM`, and returns the first one.
 async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
-    let sql = sql(&body_fields(&request.body()?)?)?;
+    let sql = required_sql(&body_fields(&request.body()?)?)?;
     Statement::compile(&sql).map_err(trial::syntax_error)?;
     let mut waiting = JoinSet::new();
     for node in query::nodes_in(&admin.node, Scope::Cluster).await {
         let (admin, sample) = (admin.clone(), Sample(sql.clone()));
-        waiting.spawn(async move { query::one(&admin, Scope::Node(node), sample).await });
+        waiting.spawn(async move { query::ask_one(&admin, Scope::Node(node), sample).await });
     }
     while let Some(reply) = waiting.join_next().await {
         if let Ok(Ok(Some(ctx))) = reply {
@@ -275,27 +281,29 @@ async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     Err(Refusal::new(Code::NotFound, "not_found", "No message or event has matched FROM in time"))
 }
 
-/// `warnings` are those about the request.
-async fn answer(admin: &Admin, rule: Rule, warnings: Vec<String>) -> Result<Answer> {
-    let mut view = views(admin, vec![rule]).await?.pop();
+/// Answers with a rule and its counters. `warnings` are additional warnings about the request.
+async fn answer_with_rule(admin: &Admin, rule: Rule, warnings: Vec<String>) -> Result<Answer> {
+    let mut view = rule_views_with_counters(admin, vec![rule]).await?.pop();
     if let Some(view) = &mut view {
         view.warnings.extend(warnings);
     }
     Answer::data(&view)
 }
 
-/// Adds the counters of all running nodes. These use the rules when they have replied.
-async fn views(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
+/// Returns the rules with the counters of all running nodes. Each node applies the latest rules before it replies.
+async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
     let mut parts = rules
         .chunks(RULES_IN_QUERY)
         .map(|part| RuleStatuses(part.iter().map(|rule| rule.id.clone()).collect()));
     let Some(first) = parts.next() else { return Ok(Vec::new()) };
     let rest: Vec<_> = parts.collect();
-    // A silent node is waited for only once.
-    let mut by_node = query::all(admin, Scope::Cluster, first).await?;
+    // Only nodes that answer the first query get further ones, so an unresponsive node causes only one timeout.
+    let mut by_node = query::ask_scope(admin, Scope::Cluster, first).await?;
     for (node, statuses) in &mut by_node {
         for part in &rest {
-            let Ok(more) = query::one(admin, Scope::Node(node.clone()), part.clone()).await else { break };
+            let Ok(more) = query::ask_one(admin, Scope::Node(node.clone()), part.clone()).await else {
+                break;
+            };
             statuses.extend(more);
         }
     }
@@ -307,13 +315,13 @@ async fn views(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
     Ok(rules.into_iter().map(view).collect())
 }
 
-/// Returns the rule of the path.
-pub(super) async fn find(admin: &Admin, request: &Request) -> Result<Rule> {
+/// Returns the rule that the request path names.
+pub(super) async fn find_rule(admin: &Admin, request: &Request) -> Result<Rule> {
     admin.rules.lock().await?.rules.by_id.get(&request.path_part("id")).cloned().ok_or_else(not_found)
 }
 
 pub(super) fn body_fields(body: &Value) -> Result<Fields<'_>> {
-    Fields::of(body, "the body").map_err(Refusal::bad_arguments)
+    Fields::from_json(body, "the body").map_err(Refusal::bad_arguments)
 }
 
 pub(super) fn is_test(request: &Request, fields: &Fields<'_>) -> Result<bool> {
@@ -321,7 +329,7 @@ pub(super) fn is_test(request: &Request, fields: &Fields<'_>) -> Result<bool> {
         || fields.flag("test").map_err(Refusal::bad_arguments)? == Some(true))
 }
 
-fn sql(fields: &Fields<'_>) -> Result<String> {
+fn required_sql(fields: &Fields<'_>) -> Result<String> {
     fields
         .require(&["rawsql"])
         .and_then(|()| fields.text("rawsql"))
@@ -333,8 +341,8 @@ pub(super) fn not_found() -> Refusal {
     Refusal::new(Code::NotFound, "not_found", "Not Found")
 }
 
-/// Some paths of 4.4 have this refusal in place of [`not_found`].
-pub(super) fn unknown(kind: &str, id: &str) -> Refusal {
+/// The error that some endpoints of EMQ X 4.4 return in place of [`not_found`].
+pub(super) fn unknown_id_refusal(kind: &str, id: &str) -> Refusal {
     Refusal::new(Code::BadRequest, "not_found", format!("{kind} {id} Not Found"))
 }
 

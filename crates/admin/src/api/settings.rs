@@ -7,18 +7,18 @@ pub mod rollout;
 use std::path::Path;
 use std::sync::Arc;
 
-use config::{EditedSetting, Environment, ListedSetting, OtherValue, Problem, Settings, Values};
+use config::{EditedSetting, Environment, InactiveValue, ListedSetting, Problem, Settings, Values};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::changes::{PastChange, ReloadBody, SettingsBody, UndoBody, change, history, reload, undo};
-use self::comparison::{ClusterSettings, Compared, compare_nodes};
-use crate::rest::refusal::blocking;
+use self::comparison::{ClusterSettings, ComparableSettings, compare_nodes};
+use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
-use crate::settings::report::{Report, source};
+use crate::settings::report::{Report, source_name};
 use crate::state::Admin;
 
-/// Errors of the files that an answer names.
+/// Maximum number of configuration file errors in an answer.
 const ERRORS_MAX: usize = 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -35,7 +35,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "Settings" ListSettings -> Vec<SettingJson> = |admin| local_settings(&admin.node.settings());
-    "ComparedSettings" ListCompared(prefix: String) -> Compared = |admin| comparison::local(&admin.node.settings(), &prefix);
+    "ComparedSettings" ListCompared(prefix: String) -> ComparableSettings = |admin| comparison::local_comparable_settings(&admin.node.settings(), &prefix);
     "PendingSettings" ListPending -> Option<PendingSettings> = |admin| local_pending(admin.node.settings()).await;
 }
 
@@ -96,44 +96,48 @@ pub struct PendingSetting {
 }
 
 async fn pending(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&query::one(admin, request.one_node(), ListPending).await?.ok_or_else(Refusal::stopping)?)
+    Answer::data(
+        &query::ask_one(admin, request.single_node_scope(), ListPending)
+            .await?
+            .ok_or_else(Refusal::stopping)?,
+    )
 }
 
 async fn settings(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&query::one(admin, request.one_node(), ListSettings).await?)
+    Answer::data(&query::ask_one(admin, request.single_node_scope(), ListSettings).await?)
 }
 
 fn local_settings(settings: &Settings) -> Vec<SettingJson> {
-    settings.listed(None).into_iter().map(|one| setting_json(one, settings)).collect()
+    settings.list_settings(None).into_iter().map(|one| setting_json(one, settings)).collect()
 }
 
 async fn local_pending(settings: Arc<Settings>) -> Option<PendingSettings> {
-    blocking(move || compare(&settings.values, &settings.root)).await.ok()
+    run_blocking(move || compare_with_files(&settings.values, &settings.root)).await.ok()
 }
 
 /// Reads the files as the next start would, and compares them with the values in use.
-fn compare(values: &Values, root: &Path) -> PendingSettings {
+fn compare_with_files(values: &Values, root: &Path) -> PendingSettings {
     let edit = |EditedSetting { in_use, in_files }| PendingSetting {
-        plugin: plugin(values, &in_use.key),
+        plugin: plugin_of_setting(values, &in_use.key),
         name: in_use.key,
         in_use: in_use.value,
         in_files: in_files.value,
-        source: source(in_files.origin),
+        source: source_name(in_files.origin),
     };
     let location = |problem: Problem| match problem.origin {
         None => {
             problem.key.or_else(|| syntax_error_location(&problem.text)).unwrap_or_else(|| "etc".to_owned())
         }
-        origin => source(origin),
+        origin => source_name(origin),
     };
-    let (edits, errors) = match config::load(root, &Environment::of_process()) {
-        Ok(files) => (values.edited(&files.values).into_iter().map(edit).collect(), Vec::new()),
+    let (edits, errors) = match config::load(root, &Environment::from_process()) {
+        Ok(files) => (values.edited_settings(&files.values).into_iter().map(edit).collect(), Vec::new()),
         Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(location).collect()),
     };
     PendingSettings { edits, errors }
 }
 
-/// A syntax error has its location only in its text, whose form is that of EMQ X.
+/// Extracts `file:line` from the text of a syntax error, which has the format of EMQ X and no separate location.
 fn syntax_error_location(text: &str) -> Option<String> {
     let (file, rest) = text.strip_prefix("Syntax error in ")?.split_once(" after line ")?;
     Some(format!("{file}:{}", rest.split(' ').next()?))
@@ -141,25 +145,25 @@ fn syntax_error_location(text: &str) -> Option<String> {
 
 fn setting_json(setting: ListedSetting, settings: &Settings) -> SettingJson {
     let (key, values) = (&setting.key, &settings.values);
-    let sourced = |(value, origin): OtherValue| SourcedValue { value, source: source(origin) };
+    let sourced = |(value, origin): InactiveValue| SourcedValue { value, source: source_name(origin) };
     SettingJson {
         is_live: Some(setting.applies.is_live()),
-        applies: Some(setting.applies.word().to_owned()),
+        applies: Some(setting.applies.as_str().to_owned()),
         is_secret: Some(config::secrets::is_secret(key)),
         is_per_node: Some(config::cluster_values::is_per_node(key)),
-        shadowed: settings.shadowed(key).into_iter().map(sourced).collect(),
-        after_restart: settings.after_restart(key).map(sourced),
+        shadowed: settings.overridden_values(key).into_iter().map(sourced).collect(),
+        after_restart: settings.value_after_restart(key).map(sourced),
         is_changed: Some(values.is_changed(&setting.key)),
-        plugin: plugin(values, &setting.key),
+        plugin: plugin_of_setting(values, &setting.key),
         name: setting.key,
         value: setting.value,
         default: setting.default.map(str::to_owned),
-        source: source(setting.origin),
+        source: source_name(setting.origin),
         has_effect: setting.has_effect,
         description: setting.description,
     }
 }
 
-fn plugin(values: &Values, key: &str) -> Option<String> {
+fn plugin_of_setting(values: &Values, key: &str) -> Option<String> {
     Some(values.group_of(key)).filter(|group| *group != "core").map(str::to_owned)
 }

@@ -1,4 +1,4 @@
-//! Shared groups with their members.
+//! The list of shared subscription groups with their members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
-/// Members of a group that a node lists.
+/// Maximum number of members that a node lists for one group.
 const MEMBERS_MAX: usize = 1_000;
-/// Groups that a shard is asked for at a time.
+/// Number of groups in one query to a shard.
 const STEP: usize = 16;
-/// Members that a node lists altogether, so that its answer stays below [`query::REPLY_BYTES_MAX`] with usual client ids.
+/// Maximum number of members in a node's reply. With usual client ids it stays below [`query::REPLY_BYTES_MAX`].
 const ANSWER_MEMBERS_MAX: usize = 10_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -59,21 +59,21 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
             .flatten(),
     );
     let split = |key: &Arc<str>| {
-        broker::routes::shared(key)
+        broker::routes::split_shared_filter(key)
             .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))
     };
-    // Several nodes may have members of a group.
+    // The set removes duplicates, because several nodes may have members of the same group.
     let all: BTreeSet<(String, String, String)> = keys.iter().filter_map(split).collect();
-    let Listing { items, count } = page.of(all.into_iter());
+    let Listing { items, count } = page.cut_from(all.into_iter());
     let wanted: Vec<String> = items.iter().map(|(_, _, key)| key.clone()).collect();
     let mut groups: Vec<SharedGroup> = items
         .into_iter()
         .map(|(group, topic, _)| {
-            let strategy = strategy_word(strategy_of(node, &group)).to_owned();
+            let strategy = strategy_name(strategy_of(node, &group)).to_owned();
             SharedGroup { group, topic, strategy, members: Vec::new() }
         })
         .collect();
-    for (node, members) in query::all(admin, Scope::Cluster, ListMembers(wanted)).await? {
+    for (node, members) in query::ask_scope(admin, Scope::Cluster, ListMembers(wanted)).await? {
         for (group, members) in groups.iter_mut().zip(members) {
             let member = |(clientid, connected)| GroupMember { clientid, node: node.clone(), connected };
             group.members.extend(members.into_iter().map(member));
@@ -114,8 +114,8 @@ async fn local_members(node: &Node, groups: Vec<String>) -> Vec<Vec<Member>> {
     all
 }
 
-/// Returns the word of the settings.
-fn strategy_word(strategy: SharedStrategy) -> &'static str {
+/// Returns the name that a strategy has in the settings.
+fn strategy_name(strategy: SharedStrategy) -> &'static str {
     match strategy {
         SharedStrategy::Random => "random",
         SharedStrategy::RoundRobin => "round_robin",

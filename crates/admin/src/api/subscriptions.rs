@@ -14,8 +14,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::rest::client_index::{Chosen, Items, STEP, select_clients};
-use crate::rest::paging::{self, Part, Slice};
+use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
+use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query,
     query_table, silent,
@@ -28,18 +28,18 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
     GET "/api/v4/nodes/{node}/subscriptions" subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
     GET "/api/v4/nodes/{node}/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
-    POST "/api/v4/mqtt/subscribe" change(Change::Subscribe), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
-    POST "/api/v4/mqtt/unsubscribe" change(Change::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
-    POST "/api/v4/mqtt/subscribe_batch" change_batch(Change::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-    POST "/api/v4/mqtt/unsubscribe_batch" change_batch(Change::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    POST "/api/v4/mqtt/subscribe" change(SubscriptionChange::Subscribe), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/unsubscribe" change(SubscriptionChange::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/subscribe_batch" change_batch(SubscriptionChange::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    POST "/api/v4/mqtt/unsubscribe_batch" change_batch(SubscriptionChange::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
     GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route> where ["topic", "node"];
     GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
 };
 
 query_table! {
     /// The subscriptions of one client id, or all.
-    "Subscriptions" ListSubscriptions(id: Option<String>, part: Part) -> Slice<Subscription> = |admin| local_subscriptions(&admin.node, id, part).await;
-    "MatchingSubscriptions" FilterSubscriptions(filter: SubscriptionFilter, part: Part) -> Slice<Subscription> = |admin| matching_subscriptions(&admin.node, &filter, part).await;
+    "Subscriptions" ListSubscriptions(id: Option<String>, part: ListRange) -> ListSlice<Subscription> = |admin| local_subscriptions(&admin.node, id, part).await;
+    "MatchingSubscriptions" FilterSubscriptions(filter: SubscriptionFilter, part: ListRange) -> ListSlice<Subscription> = |admin| matching_subscriptions(&admin.node, &filter, part).await;
     "Subscribe" Subscribe(id: String, filter: String, qos: u8) -> bool = |admin| local_subscribe(&admin.node, id, filter, qos).await;
     "Unsubscribe" Unsubscribe(id: String, filter: String) -> bool = |admin| local_unsubscribe(&admin.node, id, filter).await;
 }
@@ -54,7 +54,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Returns the name of the shared group, and the filter behind it.
+    /// Splits the topic into the name of the shared group, if there is one, and the topic filter.
     pub fn group_and_filter(&self) -> (Option<&str>, &str) {
         let shared = self.topic.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
         match (shared, self.topic.strip_prefix("$queue/")) {
@@ -64,8 +64,8 @@ impl Subscription {
         }
     }
 
-    /// The topic as 4.4 lists it: `$queue` is a group like any other.
-    pub(super) fn classic_topic(&self) -> Cow<'_, str> {
+    /// Returns the topic as EMQ X 4.4 lists it: `$queue/t` becomes `$share/$queue/t`.
+    pub(super) fn emqx4_topic(&self) -> Cow<'_, str> {
         if self.topic.starts_with("$queue/") {
             format!("$share/{}", self.topic).into()
         } else {
@@ -97,7 +97,7 @@ struct SubscribeBody {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum SubscriptionChange {
     Subscribe,
     Unsubscribe,
 }
@@ -107,9 +107,11 @@ impl SubscribeBody {
         self.topic.as_ref().or(self.topics.as_ref()).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// Returns the valid filters. As in 4.4 the others are left out, and `topic` of a subscription may have several too.
-    fn filters(&self, change: Change, request: &Request) -> Result<Vec<&str>> {
-        let is_list = self.topic.is_none() || (change == Change::Subscribe && request.is_classic());
+    /// Returns the valid topic filters, and skips invalid ones. As in 4.4, `topic` of a subscribe request may also be a
+    /// list.
+    fn filters(&self, change: SubscriptionChange, request: &Request) -> Result<Vec<&str>> {
+        let is_list =
+            self.topic.is_none() || (change == SubscriptionChange::Subscribe && request.needs_emqx4_format());
         let all = self.topic_text().split(|c| is_list && c == ',');
         let valid: Vec<_> =
             all.filter(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_some()).collect();
@@ -127,44 +129,53 @@ impl SubscribeBody {
 
 async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let query = SubscriptionFilter::of(&request)?;
-    let is_counted = !request.is_classic() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
+    let query = SubscriptionFilter::from_request(&request)?;
+    let is_counted =
+        !request.needs_emqx4_format() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
     let mut listing = match (request.optional_path_part("clientid"), query) {
         (None, Some(filter)) => {
-            paging::collect(admin, request.scope(), page, |part| FilterSubscriptions(filter.clone(), part))
-                .await?
+            paging::collect_page(admin, request.scope(), page, |part| {
+                FilterSubscriptions(filter.clone(), part)
+            })
+            .await?
         }
         (id, _) => {
-            paging::collect(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part)).await?
+            paging::collect_page(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part))
+                .await?
         }
     };
-    if request.is_classic() {
-        listing.items.iter_mut().for_each(|one| one.topic = one.classic_topic().into_owned());
+    if request.needs_emqx4_format() {
+        listing.items.iter_mut().for_each(|one| one.topic = one.emqx4_topic().into_owned());
     }
     if is_counted { Answer::list(&listing, page) } else { Answer::filtered_list(&listing, page) }
 }
 
-async fn change(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
-    change_one(admin, change, &request.body()?, &request).await?;
+async fn change(admin: &Admin, change: SubscriptionChange, request: Request) -> Result<Answer> {
+    change_subscription(admin, change, &request.body()?, &request).await?;
     Answer::ok()
 }
 
-async fn change_one(admin: &Admin, change: Change, body: &SubscribeBody, request: &Request) -> Result<()> {
+async fn change_subscription(
+    admin: &Admin,
+    change: SubscriptionChange,
+    body: &SubscribeBody,
+    request: &Request,
+) -> Result<()> {
     let Some(Value::String(id)) = &body.clientid else {
         return Err(Refusal::bad_parameter("bad clientid: must be string"));
     };
     for filter in body.filters(change, request)? {
         let (client, filter) = (id.clone(), filter.to_owned());
         let has_client = match change {
-            Change::Subscribe => {
+            SubscriptionChange::Subscribe => {
                 query::change_client(admin, Scope::Cluster, Subscribe(client, filter, body.qos()?)).await?
             }
-            Change::Unsubscribe => {
+            SubscriptionChange::Unsubscribe => {
                 query::change_client(admin, Scope::Cluster, Unsubscribe(client, filter)).await?
             }
         };
         if !has_client {
-            let error = if request.is_classic() { "channel_not_found" } else { "not_found" };
+            let error = if request.needs_emqx4_format() { "channel_not_found" } else { "not_found" };
             return Err(Refusal { error: error.to_owned(), ..Refusal::no_client(id) });
         }
     }
@@ -179,12 +190,12 @@ struct BatchResult {
     code: u16,
 }
 
-async fn change_batch(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
+async fn change_batch(admin: &Admin, change: SubscriptionChange, request: Request) -> Result<Answer> {
     let mut results = Vec::new();
     for item in request.body::<Vec<Value>>()? {
-        // An item that is no object lacks its client id.
+        // An item that is not a JSON object gets the error for a missing client id.
         let body: SubscribeBody = serde_json::from_value(item).unwrap_or_default();
-        let code = change_one(admin, change, &body, &request)
+        let code = change_subscription(admin, change, &body, &request)
             .await
             .map_or_else(|refusal| refusal.code as u16, |()| 0);
         let topic = body.topic_text().to_owned();
@@ -197,12 +208,12 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let given = |name| request.query(name).filter(|text| !text.is_empty());
     let topic = request.optional_path_part("topic").or_else(|| given("topic").map(str::to_owned));
-    let wanted_node = given("node").map(|name| match request.node_named(Some(name)) {
+    let wanted_node = given("node").map(|name| match request.scope_of_node(Some(name)) {
         Scope::Node(other) => other,
         _ => node.name.clone(),
     });
-    // The routes of members that are down are masked.
-    silent::note(node.status().await.stopped_nodes);
+    // The routes of members that are down are hidden, so the answer reports these members as missing.
+    silent::record_nodes(node.cluster_status().await.stopped_nodes);
     let all = node.control.ask(ControlCommand::Routes).await.unwrap_or_default();
     let replicated = node.ask_all(ShardCommand::ReplicatedRoutes).await;
     let own_name = node.name.clone();
@@ -210,7 +221,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     let listing = tokio::task::spawn_blocking(move || {
         let replicated: BTreeSet<_> = replicated.into_iter().flatten().flatten().collect();
         // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
-        let plain = |filter| broker::routes::shared(filter).map_or(filter, |(_, plain)| plain);
+        let plain = |filter| broker::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
         let mut routes: Vec<(&str, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
@@ -221,27 +232,33 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
             .collect();
         routes.sort_unstable();
         routes.dedup();
-        page.of(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
+        page.cut_from(
+            routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }),
+        )
     });
     Answer::list(&listing.await.map_err(|_| Refusal::node_down(&node.name))?, page)
 }
 
-async fn local_subscriptions(node: &Node, id: Option<String>, part: Part) -> Slice<Subscription> {
-    let chosen = id.map_or(Chosen::All, Chosen::ClientId);
-    let selected = select_clients(node, chosen, Items::Subscriptions, part).await;
+async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -> ListSlice<Subscription> {
+    let chosen = id.map_or(ClientSelector::All, ClientSelector::ClientId);
+    let selected = select_clients(node, chosen, ListItemKind::Subscriptions, part).await;
     let mut all = Vec::new();
     for ids in selected.ids.chunks(STEP) {
         all.extend(subscriptions_of(node, ids.into()).await);
     }
     let subscriptions = all.into_iter().skip(selected.skip).take(part.limit);
-    Slice::new(subscriptions.collect(), selected.count, part)
+    ListSlice::new(subscriptions.collect(), selected.count, part)
 }
 
-/// Examines the subscriptions of this node, some clients at a time, so that no shard is held up.
-async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: Part) -> Slice<Subscription> {
-    let all = Part { skip: 0, limit: usize::MAX, bytes: usize::MAX };
-    let chosen = query.clientid.clone().map_or(Chosen::All, Chosen::ClientId);
-    let all = select_clients(node, chosen, Items::Subscriptions, all).await;
+/// Filters the subscriptions of this node, one batch of clients at a time, so that no shard is blocked for long.
+async fn matching_subscriptions(
+    node: &Node,
+    query: &SubscriptionFilter,
+    part: ListRange,
+) -> ListSlice<Subscription> {
+    let all = ListRange { skip: 0, limit: usize::MAX, bytes: usize::MAX };
+    let chosen = query.clientid.clone().map_or(ClientSelector::All, ClientSelector::ClientId);
+    let all = select_clients(node, chosen, ListItemKind::Subscriptions, all).await;
     let (mut found, mut count) = (Vec::new(), 0);
     for ids in all.ids.chunks(STEP) {
         for subscription in subscriptions_of(node, ids.into()).await {
@@ -253,7 +270,7 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: P
             }
         }
     }
-    Slice::new(found, count, part)
+    ListSlice::new(found, count, part)
 }
 
 /// Returns the subscriptions of these clients, sorted by client id and filter.
@@ -285,7 +302,7 @@ async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
         return true;
     }
     // As in 4.4 it is no error if the client lacks the subscription.
-    let first = Part { skip: 0, limit: 1, bytes: usize::MAX };
-    let found = select_clients(node, Chosen::ClientId(id), Items::Clients, first).await;
+    let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
+    let found = select_clients(node, ClientSelector::ClientId(id), ListItemKind::Clients, first).await;
     found.count > 0 && subscriptions_of(node, found.ids).await.iter().all(|one| one.topic != filter)
 }

@@ -1,4 +1,4 @@
-//! Telemetry: the reports that EMQ X 4.4 sends to its makers. FlockMQ sends none. Programs that ask get the data all the same.
+//! Telemetry: the usage reports that EMQ X 4.4 sends to its vendor. FlockMQ sends none, but the API still returns the data.
 
 use node::Node;
 use observe::metrics::Values;
@@ -72,7 +72,7 @@ async fn data(admin: &Admin, _: Request) -> Result<Answer> {
         let found = metrics.iter().find(|metric| metric.name == name).map(|metric| &metric.values);
         if let Some(Values::One(value)) = found { *value } else { 0.0 }
     };
-    let (os_name, os_version) = system();
+    let (os_name, os_version) = os_name_and_version();
     Answer::data(&Report {
         emqx_version: Some(VERSION.into()),
         license: License { edition: "community".to_owned() },
@@ -82,20 +82,20 @@ async fn data(admin: &Admin, _: Request) -> Result<Answer> {
         up_time: (number("uptime_seconds") * 1000.0) as u64,
         uuid: String::new(),
         nodes_uuid: Vec::new(),
-        active_plugins: active(&admin.node, ModuleList::Plugins),
-        active_modules: active(&admin.node, ModuleList::Modules),
+        active_plugins: active_module_names(&admin.node, ModuleList::Plugins),
+        active_modules: active_module_names(&admin.node, ModuleList::Modules),
         num_clients: number("live_connections.count") as u64,
         messages_received: number("messages.received") as u64,
         messages_sent: number("messages.sent") as u64,
     })
 }
 
-fn active(node: &Node, list: ModuleList) -> Vec<String> {
+fn active_module_names(node: &Node, list: ModuleList) -> Vec<String> {
     local_modules(node, list).into_iter().filter(|module| module.active).map(|module| module.name).collect()
 }
 
 /// Name and version of the operating system.
-fn system() -> (String, String) {
+fn os_name_and_version() -> (String, String) {
     let release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     let field = |name: &str| {
         let value = release.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));

@@ -1,4 +1,4 @@
-//! The list of all topics of the REST API.
+//! The list of all endpoint groups ("topics") of the REST API.
 
 use serde_json::Value;
 
@@ -12,69 +12,69 @@ use super::{
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
 
-/// The tag of a topic in the OpenAPI document, its endpoints, and its queries.
-pub(super) struct Topic(pub &'static str, pub &'static [Endpoint], pub &'static [Responder]);
+/// A group of endpoints: its tag in the OpenAPI document, its endpoints, and its queries between nodes.
+pub(super) struct EndpointGroup(pub &'static str, pub &'static [Endpoint], pub &'static [Responder]);
 
-/// In the order of the reference page.
-pub(super) static TOPICS: &[Topic] = &[
-    Topic("openapi", openapi::ENDPOINTS, &[]),
-    Topic("nodes", nodes::ENDPOINTS, nodes::QUERIES),
-    Topic("health", health::ENDPOINTS, &[]),
-    Topic("metrics", metrics::ENDPOINTS, &[]),
-    Topic("monitor", monitor::ENDPOINTS, monitor::QUERIES),
-    Topic("drops", drops::ENDPOINTS, drops::QUERIES),
-    Topic("clients", clients::ENDPOINTS, clients::QUERIES),
-    Topic("sessions", absent::ENDPOINTS, absent::QUERIES),
-    Topic("history", history::ENDPOINTS, history::QUERIES),
-    Topic("durable", durable::ENDPOINTS, durable::QUERIES),
-    Topic("limits", limits::ENDPOINTS, limits::QUERIES),
-    Topic("subscriptions", subscriptions::ENDPOINTS, subscriptions::QUERIES),
-    Topic("shared", shared::ENDPOINTS, shared::QUERIES),
-    Topic("publish", publish::ENDPOINTS, &[]),
-    Topic("listeners", listeners::ENDPOINTS, listeners::QUERIES),
-    Topic("certificates", certificates::ENDPOINTS, certificates::QUERIES),
-    Topic("retained", retained::ENDPOINTS, &[]),
-    Topic("delayed", delayed::ENDPOINTS, delayed::QUERIES),
-    Topic("bans", bans::ENDPOINTS, &[]),
-    Topic("users", users::ENDPOINTS, &[]),
-    Topic("acl", acl::ENDPOINTS, acl::QUERIES),
-    Topic("back_ends", back_ends::ENDPOINTS, back_ends::QUERIES),
-    Topic("explain", explain::ENDPOINTS, explain::QUERIES),
-    Topic("accounts", accounts::ENDPOINTS, &[]),
-    Topic("measured", measured::ENDPOINTS, measured::QUERIES),
-    Topic("rules", rules::ENDPOINTS, rules::QUERIES),
-    Topic("buffers", buffers::ENDPOINTS, buffers::QUERIES),
-    Topic("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
-    Topic("resources", resources::ENDPOINTS, resources::QUERIES),
-    Topic("rule_types", rule_types::ENDPOINTS, &[]),
-    Topic("modules", modules::ENDPOINTS, modules::QUERIES),
-    Topic("settings", settings::ENDPOINTS, settings::QUERIES),
-    Topic("settings_rollout", &[], settings::rollout::RESPONDERS),
-    Topic("telemetry", telemetry::ENDPOINTS, &[]),
-    Topic("alarms", alarms::ENDPOINTS, alarms::QUERIES),
-    Topic("log", log::ENDPOINTS, &[]),
-    Topic("traces", traces::ENDPOINTS, &[]),
-    Topic("cluster_traces", cluster_traces::ENDPOINTS, cluster_traces::QUERIES),
-    Topic("follow", message_trace::ENDPOINTS, message_trace::QUERIES),
-    Topic("cluster", cluster::ENDPOINTS, &[]),
-    Topic("draining", draining::ENDPOINTS, draining::QUERIES),
-    Topic("coordinator", &[], coordinator::QUERIES),
-    Topic("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
-    Topic("lwm2m", lwm2m::ENDPOINTS, lwm2m::QUERIES),
-    Topic("hook_servers", hook_servers::ENDPOINTS, &[]),
-    Topic("bridges", bridges::ENDPOINTS, bridges::QUERIES),
-    Topic("links", links::ENDPOINTS, links::QUERIES),
-    Topic("data", data::ENDPOINTS, data::QUERIES),
-    Topic("audit", audit::ENDPOINTS, audit::QUERIES),
-    Topic("dashboard_sessions", &[], dashboard_sessions::QUERIES),
+/// All endpoint groups, in the order of the API reference page.
+pub(super) static TOPICS: &[EndpointGroup] = &[
+    EndpointGroup("openapi", openapi::ENDPOINTS, &[]),
+    EndpointGroup("nodes", nodes::ENDPOINTS, nodes::QUERIES),
+    EndpointGroup("health", health::ENDPOINTS, &[]),
+    EndpointGroup("metrics", metrics::ENDPOINTS, &[]),
+    EndpointGroup("monitor", monitor::ENDPOINTS, monitor::QUERIES),
+    EndpointGroup("drops", drops::ENDPOINTS, drops::QUERIES),
+    EndpointGroup("clients", clients::ENDPOINTS, clients::QUERIES),
+    EndpointGroup("sessions", absent::ENDPOINTS, absent::QUERIES),
+    EndpointGroup("history", history::ENDPOINTS, history::QUERIES),
+    EndpointGroup("durable", durable::ENDPOINTS, durable::QUERIES),
+    EndpointGroup("limits", limits::ENDPOINTS, limits::QUERIES),
+    EndpointGroup("subscriptions", subscriptions::ENDPOINTS, subscriptions::QUERIES),
+    EndpointGroup("shared", shared::ENDPOINTS, shared::QUERIES),
+    EndpointGroup("publish", publish::ENDPOINTS, &[]),
+    EndpointGroup("listeners", listeners::ENDPOINTS, listeners::QUERIES),
+    EndpointGroup("certificates", certificates::ENDPOINTS, certificates::QUERIES),
+    EndpointGroup("retained", retained::ENDPOINTS, &[]),
+    EndpointGroup("delayed", delayed::ENDPOINTS, delayed::QUERIES),
+    EndpointGroup("bans", bans::ENDPOINTS, &[]),
+    EndpointGroup("users", users::ENDPOINTS, &[]),
+    EndpointGroup("acl", acl::ENDPOINTS, acl::QUERIES),
+    EndpointGroup("back_ends", back_ends::ENDPOINTS, back_ends::QUERIES),
+    EndpointGroup("explain", explain::ENDPOINTS, explain::QUERIES),
+    EndpointGroup("accounts", accounts::ENDPOINTS, &[]),
+    EndpointGroup("measured", measured::ENDPOINTS, measured::QUERIES),
+    EndpointGroup("rules", rules::ENDPOINTS, rules::QUERIES),
+    EndpointGroup("buffers", buffers::ENDPOINTS, buffers::QUERIES),
+    EndpointGroup("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
+    EndpointGroup("resources", resources::ENDPOINTS, resources::QUERIES),
+    EndpointGroup("rule_types", rule_types::ENDPOINTS, &[]),
+    EndpointGroup("modules", modules::ENDPOINTS, modules::QUERIES),
+    EndpointGroup("settings", settings::ENDPOINTS, settings::QUERIES),
+    EndpointGroup("settings_rollout", &[], settings::rollout::RESPONDERS),
+    EndpointGroup("telemetry", telemetry::ENDPOINTS, &[]),
+    EndpointGroup("alarms", alarms::ENDPOINTS, alarms::QUERIES),
+    EndpointGroup("log", log::ENDPOINTS, &[]),
+    EndpointGroup("traces", traces::ENDPOINTS, &[]),
+    EndpointGroup("cluster_traces", cluster_traces::ENDPOINTS, cluster_traces::QUERIES),
+    EndpointGroup("follow", message_trace::ENDPOINTS, message_trace::QUERIES),
+    EndpointGroup("cluster", cluster::ENDPOINTS, &[]),
+    EndpointGroup("draining", draining::ENDPOINTS, draining::QUERIES),
+    EndpointGroup("coordinator", &[], coordinator::QUERIES),
+    EndpointGroup("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
+    EndpointGroup("lwm2m", lwm2m::ENDPOINTS, lwm2m::QUERIES),
+    EndpointGroup("hook_servers", hook_servers::ENDPOINTS, &[]),
+    EndpointGroup("bridges", bridges::ENDPOINTS, bridges::QUERIES),
+    EndpointGroup("links", links::ENDPOINTS, links::QUERIES),
+    EndpointGroup("data", data::ENDPOINTS, data::QUERIES),
+    EndpointGroup("audit", audit::ENDPOINTS, audit::QUERIES),
+    EndpointGroup("dashboard_sessions", &[], dashboard_sessions::QUERIES),
 ];
 
 pub fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
-    TOPICS.iter().flat_map(|Topic(_, endpoints, _)| *endpoints)
+    TOPICS.iter().flat_map(|EndpointGroup(_, endpoints, _)| *endpoints)
 }
 
 fn responders() -> impl Iterator<Item = &'static Responder> {
-    TOPICS.iter().flat_map(|Topic(.., queries)| *queries)
+    TOPICS.iter().flat_map(|EndpointGroup(.., queries)| *queries)
 }
 
 /// Returns the responder for a query of another node, with the fields of the query.

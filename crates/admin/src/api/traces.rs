@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use observe::packet_trace::{Subject, TRACES_MAX, Trace};
+use observe::packet_trace::{TRACES_MAX, Trace, TraceTarget};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ async fn traces(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let wanted: TraceJson = request.body()?;
-    let subject = Subject::parse(&wanted.kind, &wanted.name).map_err(Refusal::bad_parameter)?;
+    let subject = TraceTarget::parse(&wanted.kind, &wanted.name).map_err(Refusal::bad_parameter)?;
     let level = wanted.level.parse().map_err(|error: String| Refusal::bad_parameter(error))?;
     if wanted.file.is_empty() {
         return Err(Refusal::bad_parameter("a trace needs a file"));
@@ -56,13 +56,13 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let trace = Trace::open(subject, level, Path::new(&wanted.file))
         .map_err(|error| refusal("failed", error.to_string()))?;
     let json = trace_json(&trace);
-    traces.own.push((trace.clone(), admin.node.observe(trace)));
+    traces.own.push((trace.clone(), admin.node.add_observer(trace)));
     Answer::data(&json)
 }
 
 async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = (request.path_part("type"), request.path_part("name"));
-    let subject = Subject::parse(&kind, &name).map_err(Refusal::bad_parameter)?;
+    let subject = TraceTarget::parse(&kind, &name).map_err(Refusal::bad_parameter)?;
     let mut traces = admin.traces.lock().await;
     let before = traces.own.len();
     traces.own.retain(|(trace, _)| trace.subject != subject);
@@ -74,7 +74,7 @@ fn trace_json(trace: &Trace) -> TraceJson {
     TraceJson {
         kind: trace.subject.kind().to_owned(),
         name: trace.subject.to_string(),
-        level: trace.level.word().to_owned(),
+        level: trace.level.as_str().to_owned(),
         file: trace.path.display().to_string(),
     }
 }

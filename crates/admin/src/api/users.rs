@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use auth::{Kind, User, is_name};
+use auth::{Kind, User, is_valid_name};
 use emqx4::lenient;
 use node::Node;
 use schemars::JsonSchema;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::access::records;
 use crate::access::users::{self, Secret};
-use crate::rest::schema::{OneOrMore, OrDone, OrNothing};
+use crate::rest::schema::{OneOrMore, OptionalData, OrNothing};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table, request,
 };
@@ -20,12 +20,12 @@ use crate::state::Admin;
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_clientid" list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid." -> Listing<UserJson> where ["clientid", "_like_clientid"];
     GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> OrNothing<UserJson>;
-    POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OrDone<BTreeMap<String, String>>;
+    POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
     PUT "/api/v4/auth_clientid/{name}" update(Kind::ClientId), "Changes the password of a client id. Fields: password." (SecretJson) -> Done;
     DELETE "/api/v4/auth_clientid/{name}" delete(Kind::ClientId), "Removes the password of a client id." -> Done;
     GET "/api/v4/auth_username" list(Kind::Username), "Lists the users. Filters: username, _like_username." -> Listing<UserJson> where ["username", "_like_username"];
     GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> OrNothing<UserJson>;
-    POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OrDone<BTreeMap<String, String>>;
+    POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
     PUT "/api/v4/auth_username/{name}" update(Kind::Username), "Changes the password of a user. Fields: password." (SecretJson) -> Done;
     DELETE "/api/v4/auth_username/{name}" delete(Kind::Username), "Removes a user." -> Done;
 };
@@ -89,27 +89,27 @@ impl SecretJson {
     }
 }
 
-/// Returns the field of that kind, or else the other one.
+/// Returns `username` or `clientid`, as `kind` selects. If that field is null, returns the other one.
 fn name_field<'a>(kind: Kind, username: &'a Value, clientid: &'a Value) -> &'a Value {
     let (own, other) = if kind == Kind::ClientId { (clientid, username) } else { (username, clientid) };
     if own.is_null() { other } else { own }
 }
 
-/// Returns the name if a user, client id or address may have it.
+/// Returns the name if it is valid for a user, a client id or an address.
 pub(super) fn valid_name(name: &str) -> Result<&str> {
     let message = "a name of 1 to 65535 bytes without NUL is needed";
-    if is_name(name) { Ok(name) } else { Err(Refusal::bad_parameter(message)) }
+    if is_valid_name(name) { Ok(name) } else { Err(Refusal::bad_parameter(message)) }
 }
 
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let (name, part) = (request.query(kind.word()), request.query(&format!("_like_{}", kind.word())));
-    // As in 4.4, a whole name overrides a part.
+    // As in 4.4, the filter for the exact name overrides the `_like_` filter.
     let listing = match name {
-        Some(name) => page.of(find(&admin.node, kind, name).into_iter()),
-        None => containing(&admin.node, kind, part.unwrap_or_default(), page),
+        Some(name) => page.cut_from(find(&admin.node, kind, name).into_iter()),
+        None => users_with_name_part(&admin.node, kind, part.unwrap_or_default(), page),
     };
-    if request.is_classic() && name.or(part).is_some() {
+    if request.needs_emqx4_format() && name.or(part).is_some() {
         Answer::filtered_list(&listing, page)
     } else {
         Answer::list(&listing, page)
@@ -127,12 +127,12 @@ fn find(node: &Node, kind: Kind, name: &str) -> Option<UserJson> {
     node.shared.access_control.lists().user(kind, name).map(|user| UserJson::new(kind, name, user.created_at))
 }
 
-/// The users of one kind whose names contain a text, sorted by name.
-fn containing(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
+/// Returns a page of the users of one kind whose names contain `part`, sorted by name.
+fn users_with_name_part(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
     let lists = node.shared.access_control.lists();
     let matches = |(of, name, _): &(Kind, &str, &User)| *of == kind && name.contains(part);
     let all: Vec<_> = lists.users().into_iter().filter(matches).collect();
-    page.of(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))
+    page.cut_from(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))
 }
 
 async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
@@ -146,7 +146,7 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
             name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
         let result = match add_one(admin, kind, item).await {
             Ok(()) => "ok".to_owned(),
-            Err(refusal) if request.is_classic() => format!("{{error,{}}}", refusal.error),
+            Err(refusal) if request.needs_emqx4_format() => format!("{{error,{}}}", refusal.error),
             Err(refusal) => refusal.error,
         };
         results.entry(name).or_insert(result.into());
@@ -155,7 +155,7 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 }
 
 async fn add_one(admin: &Admin, kind: Kind, item: Value) -> Result<()> {
-    let user: NewUser = request::item(item)?;
+    let user: NewUser = request::parse_item(item)?;
     let name = valid_name(name_field(kind, &user.username, &user.clientid).as_str().unwrap_or_default());
     let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
     let secret = user.secret.secret()?;

@@ -1,18 +1,18 @@
-//! An entry of the audit. It has no secrets and no payloads.
+//! An entry of the audit log. It has no secrets and no payloads.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::ctl::term::plain;
+use crate::ctl::term::printable;
 
-/// Longest text in an entry, in characters.
+/// Maximum length of a text in an audit entry, in characters.
 const CHARS_MAX: usize = 512;
 
-/// Bytes of [`Details`] after which the further items of a list are only counted.
+/// Size limit of [`Details`], in bytes. Further items of a list are only counted.
 const DETAILS_BYTES_MAX: usize = 4_096;
 
-/// The fields of requests that the audit keeps. All others are left out, so a new field cannot bring a secret into it.
+/// The request fields that the audit log keeps. All others are left out, so a new field cannot leak a secret into it.
 const FIELDS: &str = "as who clientid username ip_address app_id name node filename type topic topics action access qos retain \
                       retained role status enabled expired until start_at end_at seconds interval level dry_run reason tags \
                       wait_health_check wait_takeover conn_evict_rate sess_evict_rate redirect_to migrate_to nodes \
@@ -52,7 +52,7 @@ pub struct Details {
 }
 
 impl Details {
-    pub fn of(body: Value) -> Option<Details> {
+    pub fn from_request_body(body: Value) -> Option<Details> {
         let given = match body {
             Value::Array(items) => items,
             one => vec![one],
@@ -60,8 +60,9 @@ impl Details {
         Details::with_fields(&given, FIELDS)
     }
 
-    /// Takes old and new values from the answer to a change of settings. The request has only the new ones, and has them with secrets.
-    pub fn of_settings(answer: &Value) -> Option<Details> {
+    /// Takes the old and new values from the answer to a change of settings. The request lacks the old ones, and has
+    /// secrets.
+    pub fn from_settings_answer(answer: &Value) -> Option<Details> {
         let report = &answer["data"];
         let mut rows = report["changes"].as_array().or(answer["problems"].as_array())?.clone();
         for row in rows.iter_mut().filter_map(Value::as_object_mut) {
@@ -77,7 +78,7 @@ impl Details {
             if bytes >= DETAILS_BYTES_MAX {
                 break;
             }
-            let field = |name: &str| Some((name.to_owned(), kept(item.get(name)?)?));
+            let field = |name: &str| Some((name.to_owned(), auditable_value(item.get(name)?)?));
             let fields: Map<String, Value> = names.split(' ').filter_map(field).collect();
             bytes += serde_json::json!(fields).to_string().len();
             items.push(fields);
@@ -87,19 +88,19 @@ impl Details {
     }
 }
 
-/// Returns a value as the audit keeps it. Objects are left out, as their fields are unknown.
-fn kept(value: &Value) -> Option<Value> {
+/// Returns a value as the audit log stores it. Objects are left out, because their fields are unknown.
+fn auditable_value(value: &Value) -> Option<Value> {
     match value {
         Value::Bool(_) | Value::Number(_) => Some(value.clone()),
-        Value::String(given) => Some(text(given).into()),
+        Value::String(given) => Some(sanitize_text(given).into()),
         Value::Array(all) if all.iter().all(|one| one.is_number() || one.is_string()) => {
-            Some(text(&value.to_string()).into())
+            Some(sanitize_text(&value.to_string()).into())
         }
         _ => None,
     }
 }
 
-/// Cuts a text from a request, and escapes its control characters.
-pub fn text(given: &str) -> String {
-    plain(&given.chars().take(CHARS_MAX).collect::<String>())
+/// Truncates a text from a request, and escapes its control characters.
+pub fn sanitize_text(given: &str) -> String {
+    printable(&given.chars().take(CHARS_MAX).collect::<String>())
 }

@@ -1,4 +1,4 @@
-//! The audit of this node: the changes that operators have requested from it, in a file of their own.
+//! The audit log of this node: the changes that operators have requested from it, in a separate file.
 
 pub mod change;
 
@@ -15,29 +15,29 @@ use parking_lot::Mutex;
 
 use change::Change;
 
-/// Changes that are kept in memory.
+/// Maximum number of audit entries that are kept in memory.
 const CHANGES_MAX: usize = 1_000;
 
-/// Bytes at the end of a file that are read when the node starts. As many changes seldom take more.
+/// Number of bytes that are read from the end of an audit file at the start. `CHANGES_MAX` entries rarely need more.
 const TAIL_BYTES: u64 = 1 << 20;
 
-/// Time that the answer to a change waits for the disk.
+/// Maximum time that the answer to a change waits for its audit entry to be written to disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The latest changes, and the file with more of them.
+/// The audit log: the latest entries in memory, and the file with older entries too.
 pub struct Audit {
     latest: Mutex<VecDeque<Change>>,
-    /// `None` if the settings name none.
+    /// The audit file; `None` if none is configured.
     file: Option<Arc<tokio::sync::Mutex<AuditFile>>>,
 }
 
 impl Audit {
-    /// Reads the latest changes back from the files.
+    /// Opens the audit log, and loads the latest entries from its files.
     pub fn open(settings: Option<&Settings>) -> Audit {
         let mut latest = VecDeque::new();
         let file = settings.map(|settings| {
-            for path in [numbered(&settings.file, 1), settings.file.clone()] {
-                latest.extend(tail(&path).unwrap_or_default());
+            for path in [rotated_file_path(&settings.file, 1), settings.file.clone()] {
+                latest.extend(read_last_entries(&path).unwrap_or_default());
             }
             AuditFile::new(settings.clone())
         });
@@ -57,7 +57,7 @@ impl Audit {
         self.latest.lock().iter().rev().cloned().collect()
     }
 
-    /// Adds a change. It is in the file when this returns, unless the disk is slow.
+    /// Adds an audit entry. It is in the file when this returns, unless the disk is slow.
     pub async fn record(&self, change: Change) {
         let line = format!("{}\n", serde_json::json!(change));
         {
@@ -83,11 +83,11 @@ impl Audit {
     }
 }
 
-/// A file for this user only. When it is full it is renamed: `audit.log.1` is the latest of the full ones.
+/// The audit file, which only the node's user can read. It is rotated when full: `audit.log.1` is the latest full file.
 struct AuditFile {
     path: PathBuf,
     size_max: u64,
-    /// Number of files, with the present one.
+    /// Maximum number of files, including the current file.
     count_max: u32,
     out: Option<File>,
 }
@@ -98,7 +98,7 @@ impl AuditFile {
     }
 
     fn write(&mut self, line: &str) -> io::Result<()> {
-        let mut out = match self.out.take().filter(|out| is_at(out, &self.path)) {
+        let mut out = match self.out.take().filter(|out| is_still_at_path(out, &self.path)) {
             Some(out) => out,
             None => self.open()?,
         };
@@ -120,8 +120,9 @@ impl AuditFile {
 
     fn rotate(&self) {
         for number in (1..self.count_max).rev() {
-            // Until all files exist, some cannot be renamed.
-            let _ = fs::rename(numbered(&self.path, number - 1), numbered(&self.path, number));
+            // Errors are ignored: some of the numbered files may not exist yet.
+            let _ =
+                fs::rename(rotated_file_path(&self.path, number - 1), rotated_file_path(&self.path, number));
         }
         if self.count_max <= 1 {
             let _ = fs::remove_file(&self.path);
@@ -129,13 +130,13 @@ impl AuditFile {
     }
 }
 
-/// True if the open file still has this path. Others may have moved or deleted it.
-fn is_at(file: &File, path: &Path) -> bool {
+/// True if the open file is still at this path. Another program may have moved or deleted it.
+fn is_still_at_path(file: &File, path: &Path) -> bool {
     let id = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino())).ok();
     id(file.metadata()) == id(fs::metadata(path))
 }
 
-fn numbered(path: &Path, number: u32) -> PathBuf {
+fn rotated_file_path(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     if number > 0 {
         name.push(format!(".{number}"));
@@ -143,14 +144,14 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
     name.into()
 }
 
-/// Returns the last changes in a file.
-fn tail(path: &Path) -> io::Result<Vec<Change>> {
+/// Returns the last audit entries of a file.
+fn read_last_entries(path: &Path) -> io::Result<Vec<Change>> {
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     file.seek(SeekFrom::Start(size.saturating_sub(TAIL_BYTES)))?;
     let mut bytes = Vec::new();
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-    // The first line may be incomplete, as may the last one after a power cut.
+    // Invalid lines are skipped: the first line may be incomplete, and so may the last line after a power failure.
     Ok(bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
 }
 
@@ -199,7 +200,7 @@ mod tests {
 
         fs::rename(&file, dir.path().join("moved")).unwrap();
         audit.record(change(9)).await;
-        assert_eq!(tail(&file).unwrap(), [change(9)], "as after a rotation by another program");
+        assert_eq!(read_last_entries(&file).unwrap(), [change(9)], "as after a rotation by another program");
     }
 
     #[tokio::test]

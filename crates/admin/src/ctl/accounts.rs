@@ -3,10 +3,10 @@
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -23,9 +23,9 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "admins del <Username>" => delete_user, "Remove a user of the dashboard";
 };
 
-fn line(application: &Value) -> String {
+fn application_line(application: &Value) -> String {
     let word = |field: &str| match &application[field] {
-        Value::String(text) => plain(text),
+        Value::String(text) => printable(text),
         other => other.to_string(),
     };
     // Only a hash of the secret is stored.
@@ -40,24 +40,24 @@ fn line(application: &Value) -> String {
     )
 }
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let all: Vec<Value> = call.api.get("/api/v4/apps")?;
-    let lines: String = all.iter().map(line).collect();
+    let lines: String = all.iter().map(application_line).collect();
     call.print(&all, lines)
 }
 
 /// Returns the application that the first argument names.
-fn application(call: &mut Call<'_>) -> Result<Value, Failure> {
-    let found: Value = call.api.get(&format!("/api/v4/apps/{}", path_part(&call.arg(0))))?;
+fn fetch_application(call: &mut CommandCall<'_>) -> Result<Value, Failure> {
+    let found: Value = call.api.get(&format!("/api/v4/apps/{}", percent_encode(&call.arg(0))))?;
     if found.get("app_id").is_some() { Ok(found) } else { Err(Failure::not_found()) }
 }
 
-fn lookup(call: &mut Call<'_>) -> Outcome {
-    let found = application(call)?;
-    call.print(&found, line(&found))
+fn lookup(call: &mut CommandCall<'_>) -> Outcome {
+    let found = fetch_application(call)?;
+    call.print(&found, application_line(&found))
 }
 
-fn insert(call: &mut Call<'_>) -> Outcome {
+fn insert(call: &mut CommandCall<'_>) -> Outcome {
     let body =
         json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
     let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_text_of_4_4)?;
@@ -65,16 +65,16 @@ fn insert(call: &mut Call<'_>) -> Outcome {
     call.print(&made, text)
 }
 
-/// Changes a field of an application. A request replaces all fields, so the others are sent as they are.
-fn update(call: &mut Call<'_>, change: fn(&Call<'_>, &mut Value)) -> Outcome {
-    let mut application = application(call)?;
+/// Changes one field of an application. A request replaces all fields, so the other fields are sent unchanged.
+fn update(call: &mut CommandCall<'_>, change: fn(&CommandCall<'_>, &mut Value)) -> Outcome {
+    let mut application = fetch_application(call)?;
     change(call, &mut application);
-    let path = format!("/api/v4/apps/{}", path_part(&call.arg(0)));
+    let path = format!("/api/v4/apps/{}", percent_encode(&call.arg(0)));
     let done: Done = call.api.send(Method::PUT, &path, Some(application)).map_err(with_text_of_4_4)?;
     call.print(&done, "update successfully.\n")
 }
 
-fn set_status(call: &mut Call<'_>) -> Outcome {
+fn set_status(call: &mut CommandCall<'_>) -> Outcome {
     if call.arg(1).parse::<bool>().is_err() {
         return Err(Failure::message(
             "bad_parameter",
@@ -85,28 +85,33 @@ fn set_status(call: &mut Call<'_>) -> Outcome {
     update(call, |call, app| app["status"] = json!(call.arg(1) == "true"))
 }
 
-fn delete(call: &mut Call<'_>) -> Outcome {
-    send(call, Method::DELETE, "apps", None)
+fn delete(call: &mut CommandCall<'_>) -> Outcome {
+    send_account_change(call, Method::DELETE, "apps", None)
 }
 
-fn add_user(call: &mut Call<'_>) -> Outcome {
+fn add_user(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"username": call.arg(0), "password": call.arg(1), "tags": call.arg(2)});
     let done: Done = call.api.send(Method::POST, "/api/v4/users", Some(body)).map_err(with_text_of_4_4)?;
     call.print(&done, "ok\n")
 }
 
-fn change_password(call: &mut Call<'_>) -> Outcome {
+fn change_password(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"new_pwd": call.arg(1)});
-    send(call, Method::PUT, "change_pwd", Some(body))
+    send_account_change(call, Method::PUT, "change_pwd", Some(body))
 }
 
-fn delete_user(call: &mut Call<'_>) -> Outcome {
-    send(call, Method::DELETE, "users", None)
+fn delete_user(call: &mut CommandCall<'_>) -> Outcome {
+    send_account_change(call, Method::DELETE, "users", None)
 }
 
-/// Sends a change of the account that the first argument names.
-fn send(call: &mut Call<'_>, method: Method, topic: &str, body: Option<Value>) -> Outcome {
-    let path = format!("/api/v4/{topic}/{}", path_part(&call.arg(0)));
+/// Sends a request that changes the account that the first argument names.
+fn send_account_change(
+    call: &mut CommandCall<'_>,
+    method: Method,
+    topic: &str,
+    body: Option<Value>,
+) -> Outcome {
+    let path = format!("/api/v4/{topic}/{}", percent_encode(&call.arg(0)));
     let done: Done = call.api.send(method, &path, body).map_err(with_text_of_4_4)?;
     call.print(&done, "ok\n")
 }

@@ -4,11 +4,11 @@ use auth::{Action, Restriction};
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
-use super::users::change;
+use super::term::printable;
+use super::users::send_access_change;
 use crate::api::acl::AclRule;
 use crate::api::explain::Explanation;
 use crate::rest::answer::Done;
@@ -40,8 +40,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 
 fn rule_line(rule: &AclRule) -> String {
     let holder = match (&rule.clientid, &rule.username) {
-        (Some(id), _) => format!("clientid = <<\"{}\">>", plain(id)),
-        (None, Some(name)) => format!("username = <<\"{}\">>", plain(name)),
+        (Some(id), _) => format!("clientid = <<\"{}\">>", printable(id)),
+        (None, Some(name)) => format!("username = <<\"{}\">>", printable(name)),
         (None, None) => "$all".to_owned(),
     };
     let action = match rule.action {
@@ -49,82 +49,82 @@ fn rule_line(rule: &AclRule) -> String {
         Action::Sub => "sub",
         Action::PubSub => "pubsub",
     };
-    let (topic, access) = (plain(&rule.topic), &rule.access);
-    let only = if rule.only.is_none() { String::new() } else { format!(" only = {}", rule.only) };
+    let (topic, access) = (printable(&rule.topic), &rule.access);
+    let only = if rule.only.is_unrestricted() { String::new() } else { format!(" only = {}", rule.only) };
     format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
 }
 
-/// Reads the n-th argument, if the command has it.
-fn restriction(call: &Call<'_>, n: usize) -> Result<Restriction, Failure> {
-    let read = call.args.get(n).map_or(Ok(Restriction::default()), |words| Restriction::of_words(words));
+/// Parses argument `n` as a QoS and retain restriction. Without that argument there is no restriction.
+fn parse_restriction(call: &CommandCall<'_>, n: usize) -> Result<Restriction, Failure> {
+    let read = call.args.get(n).map_or(Ok(Restriction::default()), |words| Restriction::from_words(words));
     read.map_err(|why| Failure::message("bad_parameter", &why, format!("Error: {why}\n")))
 }
 
-/// Lists all rules, or those of a holder: `/clientid`, `/clientid/c1`.
-fn list(call: &mut Call<'_>, holder: &str) -> Outcome {
+/// Lists ACL rules. `holder` is a path suffix that selects them: empty for all, `/clientid` or `/clientid/c1`.
+fn list(call: &mut CommandCall<'_>, holder: &str) -> Outcome {
     call.print_list(&format!("/api/v4/acl{holder}"), rule_line)
 }
 
-fn show(call: &mut Call<'_>, kind: &str) -> Outcome {
-    let holder = format!("/{kind}/{}", path_part(&call.arg(0)));
+fn show(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
+    let holder = format!("/{kind}/{}", percent_encode(&call.arg(0)));
     list(call, &holder)
 }
 
-/// Adds a rule of a client id or user, or with `None` of everybody. Only the former have a name as their first argument.
-fn add(call: &mut Call<'_>, kind: Option<&str>) -> Outcome {
+/// Adds an ACL rule for a client id or user, whose name is the first argument. With `None` the rule is for all clients.
+fn add(call: &mut CommandCall<'_>, kind: Option<&str>) -> Outcome {
     let first = usize::from(kind.is_some());
     let (action, access) = (call.arg(first + 1), call.arg(first + 2));
     if !["pub", "sub", "pubsub"].contains(&&*action) || !["allow", "deny"].contains(&&*access) {
         return Err(Failure::message("bad_parameter", "Input is illegal", "Error: Input is illegal\n"));
     }
-    let mut body = json!(restriction(call, first + 3)?);
+    let mut body = json!(parse_restriction(call, first + 3)?);
     (body["topic"], body["action"], body["access"]) = (json!(call.arg(first)), json!(action), json!(access));
     if let Some(kind) = kind {
         body[kind] = Value::String(call.arg(0));
     }
-    change(call, Method::POST, "/api/v4/acl", Some(body))
+    send_access_change(call, Method::POST, "/api/v4/acl", Some(body))
 }
 
 /// Removes an ACL rule. The arguments are a topic, with the name of the client id or user before it.
-fn delete(call: &mut Call<'_>, kind: &str) -> Outcome {
-    let args: Vec<String> = call.args.iter().map(|word| path_part(word)).collect();
+fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
+    let args: Vec<String> = call.args.iter().map(|word| percent_encode(word)).collect();
     let path = match args.as_slice() {
         [topic] => format!("/api/v4/acl/{kind}/topic/{topic}"),
         [name, topic] => format!("/api/v4/acl/{kind}/{name}/topic/{topic}"),
         _ => return Err(Failure::not_found()),
     };
-    change(call, Method::DELETE, &path, None)
+    send_access_change(call, Method::DELETE, &path, None)
 }
 
-fn explain(call: &mut Call<'_>, action: &str) -> Outcome {
-    let (client, topic) = (path_part(&call.arg(0)), path_part(&call.arg(1)));
-    let Restriction { qos, retain } = restriction(call, 2)?;
+fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
+    let (client, topic) = (percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
+    let Restriction { qos, retain } = parse_restriction(call, 2)?;
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
     let path =
         format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
     let explained: Explanation = call.api.get(&path)?;
-    let mut text = format!("{}: {}\n", explained.result, plain(&explained.reason));
+    let mut text = format!("{}: {}\n", explained.result, printable(&explained.reason));
     for step in &explained.steps {
-        text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, plain(&step.text)));
+        text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, printable(&step.text)));
     }
     call.print(&explained, text)
 }
 
-fn clear_cache(call: &mut Call<'_>) -> Outcome {
+fn clear_cache(call: &mut CommandCall<'_>) -> Outcome {
     clear_cache_at(call, "/api/v4/acl-cache")
 }
 
-fn clear_cache_of_node(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/{}/acl-cache", path_part(&call.arg(0)));
+fn clear_cache_of_node(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/nodes/{}/acl-cache", percent_encode(&call.arg(0)));
     clear_cache_at(call, &path)
 }
 
-fn clear_cache_of_client(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/clients/{}/acl_cache", path_part(&call.arg(0)));
+fn clear_cache_of_client(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/clients/{}/acl_cache", percent_encode(&call.arg(0)));
     clear_cache_at(call, &path)
 }
 
-fn clear_cache_at(call: &mut Call<'_>, path: &str) -> Outcome {
+fn clear_cache_at(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let done: Done = call.api.send(Method::DELETE, path, None).map_err(Failure::with_short_not_found)?;
     call.print(&done, "ACL cache drain start OK\n")
 }

@@ -20,10 +20,10 @@ use crate::http::socket;
 /// Time limit for GET requests. The node itself allows 10 s for the answers of other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Time limit for changes.
+/// Time limit for requests that change something.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Items per request. 5,000 clients are about 2 MB.
+/// Number of list items per request. 5,000 clients are about 2 MB.
 const PAGE_ITEMS: usize = 5_000;
 
 /// The node that `emqx_ctl` controls.
@@ -31,24 +31,24 @@ const PAGE_ITEMS: usize = 5_000;
 pub struct ControlledNode {
     /// The data directory, which contains the socket.
     pub data_dir: PathBuf,
-    /// The name in the settings. It is only used in messages about a node that does not answer.
+    /// The node name from the settings. It is only used in messages about a node that does not answer.
     pub name: String,
 }
 
 /// A client of a node's API. It connects with the first request.
 pub(super) struct ApiClient {
     node: ControlledNode,
-    /// Time limit for changes.
+    /// Time limit for requests that change something.
     change_timeout: Duration,
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
-    /// Members whose part is missing in an answer so far.
+    /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
-    /// The warnings that have come beside the data or the refusal of a change.
+    /// The warnings from the answers to change requests, whether these succeeded or failed.
     pub warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
-struct Warned {
+struct AnswerWarnings {
     warnings: Vec<String>,
 }
 
@@ -78,8 +78,8 @@ impl ApiClient {
         }
     }
 
-    /// Returns another client of the same node.
-    pub fn another(&self) -> ApiClient {
+    /// Returns a new API client for the same node, with a connection of its own.
+    pub fn new_for_same_node(&self) -> ApiClient {
         ApiClient::new(&self.node)
     }
 
@@ -88,17 +88,17 @@ impl ApiClient {
         &self.node.data_dir
     }
 
-    /// Sets the time limit for changes.
-    pub fn allow(&mut self, change_timeout: Duration) {
+    /// Sets the time limit for requests that change something.
+    pub fn set_change_timeout(&mut self, change_timeout: Duration) {
         self.change_timeout = change_timeout;
     }
 
-    /// Returns the data at a path.
+    /// Sends a GET request, and returns the field `data` of the answer.
     pub fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
         Ok(self.request::<T>(&Method::GET, path, None)?.data)
     }
 
-    /// Returns the items of all running nodes at a path, and the names of the silent members.
+    /// Gets a list with items from all running nodes. Also returns the names of the members that did not answer.
     pub fn get_of_cluster<T: DeserializeOwned>(
         &mut self,
         path: &str,
@@ -134,14 +134,14 @@ impl ApiClient {
         Ok(())
     }
 
-    /// Returns an answer that has no `code` and `data` around it.
-    pub fn get_bare<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
-        decode(&self.exchange(&Method::GET, path, None)?)
+    /// Sends a GET request whose answer is not wrapped in `code` and `data`.
+    pub fn get_unwrapped<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
+        decode(&self.send_with_retry(&Method::GET, path, None)?)
     }
 
-    /// Returns the text at a path without JSON.
+    /// Sends a GET request, and returns the answer as plain text.
     pub fn get_text(&mut self, path: &str) -> Result<String, Failure> {
-        Ok(String::from_utf8_lossy(&self.exchange(&Method::GET, path, None)?).into_owned())
+        Ok(String::from_utf8_lossy(&self.send_with_retry(&Method::GET, path, None)?).into_owned())
     }
 
     fn request<T: DeserializeOwned>(
@@ -150,31 +150,37 @@ impl ApiClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<Envelope<T>, Failure> {
-        let answer = self.exchange(method, path, body)?;
+        let answer = self.send_with_retry(method, path, body)?;
         if method != Method::GET {
-            self.warnings
-                .extend(serde_json::from_slice(&answer).into_iter().flat_map(|it: Warned| it.warnings));
+            self.warnings.extend(
+                serde_json::from_slice(&answer).into_iter().flat_map(|it: AnswerWarnings| it.warnings),
+            );
         }
         let envelope: Envelope<T> = decode(&answer)?;
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
     }
 
-    fn exchange(&mut self, method: &Method, path: &str, body: Option<Value>) -> Result<Bytes, Failure> {
+    fn send_with_retry(
+        &mut self,
+        method: &Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Bytes, Failure> {
         let body = body.map(|json| json.to_string()).unwrap_or_default();
         let is_reused = self.connection.is_some();
-        match self.exchange_once(method, path, &body) {
-            // The node closes idle connections, for instance while somebody reads the last page. A request that only reads
-            // can be repeated.
+        match self.send_once(method, path, &body) {
+            // The node closes idle connections, for instance while the user reads the previous page of output. A GET request
+            // is safe to repeat.
             Err(Failure::Broken(_)) if is_reused && method == Method::GET => {
                 self.connection = None;
-                self.exchange_once(method, path, &body)
+                self.send_once(method, path, &body)
             }
             answer => answer,
         }
     }
 
-    fn exchange_once(&mut self, method: &Method, path: &str, body: &str) -> Result<Bytes, Failure> {
+    fn send_once(&mut self, method: &Method, path: &str, body: &str) -> Result<Bytes, Failure> {
         let (runtime, sender) = match &mut self.connection {
             Some(connection) => connection,
             None => self.connection.insert(connect(&self.node)?),
@@ -223,7 +229,7 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
             .await
             .map_err(|error| broken(&error))?;
         tokio::spawn(async move {
-            // An error ends the request in progress, which reports it.
+            // A connection error is ignored here: the request in progress fails and reports it.
             let _ = connection.await;
         });
         Ok::<_, Failure>(sender)
@@ -231,8 +237,8 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
     Ok((runtime, sender))
 }
 
-/// Encodes a word as one part of a path.
-pub(super) fn path_part(word: &str) -> String {
+/// Percent-encodes a text as one segment of a URL path.
+pub(super) fn percent_encode(word: &str) -> String {
     let mut part = String::with_capacity(word.len());
     for byte in word.bytes() {
         match byte {

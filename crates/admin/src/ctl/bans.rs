@@ -6,11 +6,11 @@ use hyper::Method;
 use platform::format::local_time;
 use serde_json::json;
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
-use super::users::change;
+use super::term::printable;
+use super::users::send_access_change;
 use crate::api::bans::Banned;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -20,23 +20,23 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "banned del <As> <Who>" => delete, "End a ban";
 };
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let time =
         |at: Option<u64>| at.map_or_else(|| "infinity".to_owned(), |at| local_time(at.saturating_mul(1_000)));
     call.print_list("/api/v4/banned", |ban: &Banned| {
         format!(
             "Banned({}={}, by={}, reason={}, at={}, until={})\n",
             ban.kind,
-            plain(&ban.who),
-            plain(ban.by.as_deref().unwrap_or_default()),
-            plain(ban.reason.as_deref().unwrap_or_default()),
+            printable(&ban.who),
+            printable(ban.by.as_deref().unwrap_or_default()),
+            printable(ban.reason.as_deref().unwrap_or_default()),
             time(ban.at),
             time(ban.until),
         )
     })
 }
 
-fn add(call: &mut Call<'_>) -> Outcome {
+fn add(call: &mut CommandCall<'_>) -> Outcome {
     let seconds = match call.args.get(2).map(|text| text.parse::<u64>()) {
         None => None,
         Some(Ok(seconds)) if seconds > 0 => Some(seconds),
@@ -45,14 +45,14 @@ fn add(call: &mut Call<'_>) -> Outcome {
             return Err(Failure::message("bad_parameter", message, format!("Error: {message}\n")));
         }
     };
-    // Rounded up, so that the ban does not end early.
+    // The current time is rounded up, so that the ban does not end early.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() + 1);
     let until = seconds.map(|seconds| now.saturating_add(seconds));
     let body = json!({"as": call.arg(0), "who": call.arg(1), "until": until, "by": "emqx_ctl"});
-    change(call, Method::POST, "/api/v4/banned", Some(body))
+    send_access_change(call, Method::POST, "/api/v4/banned", Some(body))
 }
 
-fn delete(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/banned/{}/{}", path_part(&call.arg(0)), path_part(&call.arg(1)));
-    change(call, Method::DELETE, &path, None)
+fn delete(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/banned/{}/{}", percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
+    send_access_change(call, Method::DELETE, &path, None)
 }

@@ -4,18 +4,18 @@ use hyper::Method;
 use integration::bridge::{BridgeState, BridgeStatus};
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use super::users;
 
 const BRIDGES: &str = "/api/v4/nodes/self/bridges";
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "bridges list" => list, "List the bridges of this node";
-    "bridges start <Name>" => |call| switch(call, "Start"), "Connect a bridge";
-    "bridges stop <Name>" => |call| switch(call, "Stop"), "Disconnect a bridge; it still queues messages";
+    "bridges start <Name>" => |call| start_or_stop(call, "Start"), "Connect a bridge";
+    "bridges stop <Name>" => |call| start_or_stop(call, "Stop"), "Disconnect a bridge; it still queues messages";
     "bridges forwards <Name>" => forwards, "List the filters that go to the other broker";
     "bridges add-forward <Name> <Topic>" => |call| add(call, "forward"), "Forward a filter, until the next reload";
     "bridges del-forward <Name> <Topic>" => |call| delete(call, "forward"), "End the forwarding of a filter";
@@ -24,20 +24,20 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "bridges del-subscription <Name> <Topic>" => |call| delete(call, "subscription"), "Unsubscribe there";
     "bridges show <Name>" => show, "Show the backlog and the last error";
     "bridges dead-letters <Name>" => dead_letters, "List the messages that were refused";
-    "bridges dead-letters <Name> resend" => |call| users::change(call, Method::POST, &path(call, "/dead_letters/resend"), None), "Queue them again";
-    "bridges dead-letters <Name> delete" => |call| users::change(call, Method::DELETE, &path(call, "/dead_letters"), None), "Delete them";
-    "bridges dead-letters <Name> skip" => |call| super::buffers::skip(call, path(call, "/dead_letters")), "Turn the oldest waiting message into one";
+    "bridges dead-letters <Name> resend" => |call| users::send_access_change(call, Method::POST, &bridge_path(call, "/dead_letters/resend"), None), "Queue them again";
+    "bridges dead-letters <Name> delete" => |call| users::send_access_change(call, Method::DELETE, &bridge_path(call, "/dead_letters"), None), "Delete them";
+    "bridges dead-letters <Name> skip" => |call| super::buffers::skip_oldest_record(call, bridge_path(call, "/dead_letters")), "Turn the oldest waiting message into one";
 };
 
-fn path(call: &Call<'_>, rest: &str) -> String {
-    format!("{BRIDGES}/{}{rest}", path_part(&call.arg(0)))
+fn bridge_path(call: &CommandCall<'_>, rest: &str) -> String {
+    format!("{BRIDGES}/{}{rest}", percent_encode(&call.arg(0)))
 }
 
-fn find(call: &mut Call<'_>) -> Result<BridgeStatus, Failure> {
-    call.api.get(&path(call, ""))
+fn find(call: &mut CommandCall<'_>) -> Result<BridgeStatus, Failure> {
+    call.api.get(&bridge_path(call, ""))
 }
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let all: Vec<BridgeStatus> = call.api.get(BRIDGES)?;
     let line = |bridge: &BridgeStatus| {
         let status = if bridge.status == BridgeState::Connected { "Running" } else { "Stopped" };
@@ -46,7 +46,7 @@ fn list(call: &mut Call<'_>) -> Outcome {
     call.print(&all, all.iter().map(line).collect::<String>())
 }
 
-fn show(call: &mut Call<'_>) -> Outcome {
+fn show(call: &mut CommandCall<'_>) -> Outcome {
     let bridge = find(call)?;
     let queue = &bridge.queue;
     let time = queue.errors.last_error_at.map(|at| format!(" (at {})", platform::format::local_time(at)));
@@ -68,38 +68,39 @@ fn show(call: &mut Call<'_>) -> Outcome {
         ("dead letters", queue.dead_letters.to_string()),
         ("last error", error.unwrap_or("none".into())),
     ];
-    call.print(&bridge, rows.map(|(name, value)| format!("{name:<13}: {}\n", plain(&value))).concat())
+    call.print(&bridge, rows.map(|(name, value)| format!("{name:<13}: {}\n", printable(&value))).concat())
 }
 
-fn forwards(call: &mut Call<'_>) -> Outcome {
+fn forwards(call: &mut CommandCall<'_>) -> Outcome {
     let all = find(call)?.forwards;
     call.print(
         &all,
-        all.iter().map(|filter| format!("topic:   {}\n", plain(filter))).collect::<Vec<_>>().concat(),
+        all.iter().map(|filter| format!("topic:   {}\n", printable(filter))).collect::<Vec<_>>().concat(),
     )
 }
 
-fn subscriptions(call: &mut Call<'_>) -> Outcome {
+fn subscriptions(call: &mut CommandCall<'_>) -> Outcome {
     let all = find(call)?.subscriptions;
     call.print(
         &all,
         all.iter()
-            .map(|it| format!("topic: {}, qos: {}\n", plain(&it.topic), it.qos))
+            .map(|it| format!("topic: {}, qos: {}\n", printable(&it.topic), it.qos))
             .collect::<Vec<_>>()
             .concat(),
     )
 }
 
-fn dead_letters(call: &mut Call<'_>) -> Outcome {
-    call.print_list(&path(call, "/dead_letters"), |letter: &Value| {
+fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
+    call.print_list(&bridge_path(call, "/dead_letters"), |letter: &Value| {
         let [topic, error, payload] =
-            ["target", "error", "payload"].map(|name| plain(letter[name].as_str().unwrap_or_default()));
+            ["target", "error", "payload"].map(|name| printable(letter[name].as_str().unwrap_or_default()));
         format!("DeadLetter(topic={topic}, time={}, error={error}, payload={payload})\n", letter["time"])
     })
 }
 
-fn switch(call: &mut Call<'_>, verb: &str) -> Outcome {
-    match call.api.send::<Value>(Method::PUT, &path(call, &format!("/{}", verb.to_lowercase())), None) {
+fn start_or_stop(call: &mut CommandCall<'_>, verb: &str) -> Outcome {
+    match call.api.send::<Value>(Method::PUT, &bridge_path(call, &format!("/{}", verb.to_lowercase())), None)
+    {
         Err(Failure::Refused(it)) if it.error == "already_started" => {
             call.print(&json!({"result": it.error}), "Bridge already started.\n")
         }
@@ -111,23 +112,26 @@ fn switch(call: &mut Call<'_>, verb: &str) -> Outcome {
     }
 }
 
-fn add(call: &mut Call<'_>, kind: &str) -> Outcome {
+fn add(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let mut body = json!({"topic": call.arg(1)});
     if let Some(qos) = call.args.get(2) {
-        // The node says which values are valid.
+        // An invalid QoS is sent as 255, so that the node's error lists the valid values.
         body["qos"] = qos.parse().unwrap_or(u8::MAX).into();
     }
-    let done = call.api.send(Method::POST, &path(call, &format!("/{kind}s")), Some(body));
-    report(call, &format!("Add-{kind}"), done)
+    let done = call.api.send(Method::POST, &bridge_path(call, &format!("/{kind}s")), Some(body));
+    print_change_result(call, &format!("Add-{kind}"), done)
 }
 
-fn delete(call: &mut Call<'_>, kind: &str) -> Outcome {
-    let done =
-        call.api.send(Method::DELETE, &path(call, &format!("/{kind}s/{}", path_part(&call.arg(1)))), None);
-    report(call, &format!("Del-{kind}"), done)
+fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
+    let done = call.api.send(
+        Method::DELETE,
+        &bridge_path(call, &format!("/{kind}s/{}", percent_encode(&call.arg(1)))),
+        None,
+    );
+    print_change_result(call, &format!("Del-{kind}"), done)
 }
 
-fn report(call: &mut Call<'_>, change: &str, done: Result<Value, Failure>) -> Outcome {
+fn print_change_result(call: &mut CommandCall<'_>, change: &str, done: Result<Value, Failure>) -> Outcome {
     match done {
         Err(Failure::Refused(it)) => Err(Failure::message(
             &it.error,

@@ -5,22 +5,22 @@ use integration::delivery::QueueMetrics;
 use platform::format::local_time;
 use serde_json::Value;
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
 use super::rules::dead_letter_line;
-use super::term::plain;
+use super::term::printable;
 use crate::api::buffers::NodeBuffer;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "buffers list" => |call| call.print_list("/api/v4/buffers", line), "Show backlog, delay and last error of each action, the web hook and each bridge";
-    "buffers dead-letters <Name>" => |call| call.print_list(&path(call), dead_letter_line), "List the records that a receiver has refused";
-    "buffers dead-letters <Name> resend" => |call| change(call, Method::POST, path(call) + "/resend", "resent"), "Send all of them again";
-    "buffers dead-letters <Name> delete" => |call| change(call, Method::DELETE, path(call), "deleted"), "Delete all of them";
-    "buffers dead-letters <Name> skip" => |call| skip(call, path(call)), "Turn the oldest waiting record into one";
+    "buffers list" => |call| call.print_list("/api/v4/buffers", buffer_line), "Show backlog, delay and last error of each action, the web hook and each bridge";
+    "buffers dead-letters <Name>" => |call| call.print_list(&dead_letters_path(call), dead_letter_line), "List the records that a receiver has refused";
+    "buffers dead-letters <Name> resend" => |call| change_dead_letters(call, Method::POST, dead_letters_path(call) + "/resend", "resent"), "Send all of them again";
+    "buffers dead-letters <Name> delete" => |call| change_dead_letters(call, Method::DELETE, dead_letters_path(call), "deleted"), "Delete all of them";
+    "buffers dead-letters <Name> skip" => |call| skip_oldest_record(call, dead_letters_path(call)), "Turn the oldest waiting record into one";
 };
 
-fn line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
+fn buffer_line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
     let QueueMetrics {
         queued,
         queued_bytes,
@@ -33,28 +33,28 @@ fn line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
         ..
     } = metrics;
     let error_at = metrics.errors.last_error_at.map(|at| format!(", last_error_at='{}'", local_time(at)));
-    let title = title.as_deref().map(|title| format!(", title='{}'", plain(title)));
+    let title = title.as_deref().map(|title| format!(", title='{}'", printable(title)));
     format!(
         "buffer(name='{}', node='{node}', queued={queued}, queued_bytes={queued_bytes}, oldest_ms={oldest_ms}, mean_delay_ms={}, \
          success={success}, dropped={dropped}, dead_letters={dead_letters}, is_failing={is_failing}, last_error='{}'{}{})\n",
-        plain(name),
+        printable(name),
         delay.sum_ms / success.max(&1),
-        plain(metrics.last_error.as_deref().unwrap_or_default()),
+        printable(metrics.last_error.as_deref().unwrap_or_default()),
         error_at.unwrap_or_default(),
         title.unwrap_or_default()
     )
 }
 
-fn path(call: &Call<'_>) -> String {
-    format!("/api/v4/buffers/{}/dead_letters", path_part(&call.arg(0)))
+fn dead_letters_path(call: &CommandCall<'_>) -> String {
+    format!("/api/v4/buffers/{}/dead_letters", percent_encode(&call.arg(0)))
 }
 
-/// `path` is that of the dead letters of a buffer, a rule or a bridge.
-pub(super) fn skip(call: &mut Call<'_>, path: String) -> Outcome {
-    change(call, Method::POST, path + "/skip", "made")
+/// Turns the oldest waiting record into a dead letter. `path` is the dead letter path of a buffer, a rule or a bridge.
+pub(super) fn skip_oldest_record(call: &mut CommandCall<'_>, path: String) -> Outcome {
+    change_dead_letters(call, Method::POST, path + "/skip", "made")
 }
 
-fn change(call: &mut Call<'_>, method: Method, path: String, verb: &str) -> Outcome {
+fn change_dead_letters(call: &mut CommandCall<'_>, method: Method, path: String, verb: &str) -> Outcome {
     let done: Value = call.api.send(method, &path, None)?;
     call.print(&done, format!("Dead letters {verb}: {}\n", done["count"]))
 }

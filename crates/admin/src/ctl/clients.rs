@@ -2,10 +2,10 @@
 
 use hyper::Method;
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::clients::Client;
 use crate::rest::answer::Done;
 
@@ -25,8 +25,8 @@ fn client_line(client: &Client) -> String {
         "Client({}, username={}, peername={}:{}, clean_start={}, keepalive={}, session_expiry_interval={}, \
          subscriptions={}, inflight={}, awaiting_rel={}, delivered_msgs={}, enqueued_msgs={}, dropped_msgs={}, \
          connected={}, created_at={}, connected_at={}{disconnected})\n",
-        plain(&client.clientid),
-        plain(client.username.as_deref().unwrap_or("undefined")),
+        printable(&client.clientid),
+        printable(client.username.as_deref().unwrap_or("undefined")),
         client.ip_address,
         client.port,
         client.clean_start,
@@ -44,12 +44,12 @@ fn client_line(client: &Client) -> String {
     )
 }
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     call.print_list("/api/v4/nodes/self/clients", client_line)
 }
 
-fn show(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/self/clients/{}", path_part(&client_id(call)?));
+fn show(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/nodes/self/clients/{}", percent_encode(&client_id(call)?));
     let found: Vec<Client> = call.api.get(&path)?;
     match found.first() {
         Some(client) => call.print(client, client_line(client)),
@@ -57,13 +57,13 @@ fn show(call: &mut Call<'_>) -> Outcome {
     }
 }
 
-fn kick(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/clients/{}", path_part(&client_id(call)?));
+fn kick(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/clients/{}", percent_encode(&client_id(call)?));
     let done: Done = call.api.send(Method::DELETE, &path, None).map_err(Failure::with_short_not_found)?;
     call.print(&done, "ok\n")
 }
 
-/// The first argument as a client id. The API has no path for the empty client id, and no client has it.
-pub(super) fn client_id(call: &Call<'_>) -> Result<String, Failure> {
+/// Returns the first argument as a client id. An empty id is "not found": no client has it, and the API has no path for it.
+pub(super) fn client_id(call: &CommandCall<'_>) -> Result<String, Failure> {
     Some(call.arg(0)).filter(|id| !id.is_empty()).ok_or_else(Failure::not_found)
 }

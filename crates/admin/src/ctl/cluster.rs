@@ -9,10 +9,10 @@ use platform::format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api_client::{ApiClient, path_part};
-use super::command::{Call, Command, command_table};
+use super::api_client::{ApiClient, percent_encode};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
-use super::term::{atom, cluster_status, plain};
+use super::term::{atom, cluster_status, printable};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -30,22 +30,22 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster heal" => heal, "Merge the sides of a partition when autoheal is off";
 };
 
-fn status(call: &mut Call<'_>) -> Outcome {
-    // The text has no problems, so it need not wait for other nodes.
+fn status(call: &mut CommandCall<'_>) -> Outcome {
+    // Only the JSON output includes problems. The text output therefore need not wait for other nodes.
     let report: ClusterReport = call.api.get(&format!("/api/v4/cluster?problems={}", call.json))?;
     call.print(&report, cluster_status(&report.status))
 }
 
-fn join(call: &mut Call<'_>) -> Outcome {
+fn join(call: &mut CommandCall<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
-    // The node itself gives up a join that makes no progress.
+    // The limit is long, because the node itself aborts a join that makes no progress.
     let limit = Duration::from_secs(24 * 3_600);
     let progress = |api: &mut ApiClient| join_progress(&api.get("/api/v4/cluster/join").ok()?);
-    let answer = call.watch("/api/v4/cluster/join", Some(target), limit, progress);
+    let answer = call.post_with_progress("/api/v4/cluster/join", Some(target), limit, progress);
     print_change(call, answer, "Join the cluster successfully.", "Failed to join the cluster")
 }
 
-/// `None` while nothing has come.
+/// Formats the progress of a join; `None` while the node has received no data.
 fn join_progress(
     &JoinProgress { retained, session_bytes, session_bytes_total }: &JoinProgress,
 ) -> Option<String> {
@@ -57,29 +57,29 @@ fn join_progress(
     })
 }
 
-fn leave(call: &mut Call<'_>) -> Outcome {
+fn leave(call: &mut CommandCall<'_>) -> Outcome {
     change(call, "leave", None, "Leave the cluster successfully.", "Failed to leave the cluster")
 }
 
-fn force_leave(call: &mut Call<'_>) -> Outcome {
+fn force_leave(call: &mut CommandCall<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
     let done = "Remove the node from cluster successfully.";
-    let done = format!("{done}{}", super::durable::loss_by_removal(call).unwrap_or_default());
+    let done = format!("{done}{}", super::durable::force_leave_loss_warning(call).unwrap_or_default());
     change(call, "force-leave", Some(target), &done, "Failed to remove the node from cluster")
 }
 
-fn heal(call: &mut Call<'_>) -> Outcome {
+fn heal(call: &mut CommandCall<'_>) -> Outcome {
     change(call, "heal", None, "Heal the cluster successfully.", "Failed to heal the cluster")
 }
 
-fn change(call: &mut Call<'_>, verb: &str, body: Option<Value>, done: &str, failed: &str) -> Outcome {
+fn change(call: &mut CommandCall<'_>, verb: &str, body: Option<Value>, done: &str, failed: &str) -> Outcome {
     let path = format!("/api/v4/cluster/{verb}");
     let answer = call.api.send(Method::POST, &path, body);
     print_change(call, answer, done, failed)
 }
 
 fn print_change(
-    call: &mut Call<'_>,
+    call: &mut CommandCall<'_>,
     answer: Result<ClusterChange, Failure>,
     done: &str,
     failed: &str,
@@ -87,7 +87,11 @@ fn print_change(
     let change = answer.map_err(|failure| with_cause(failed, failure))?;
     match &change.status {
         Some(status) => {
-            let mut text = format!("{done}\n{}{}", cluster_status(status), untold_text(&change.untold_nodes));
+            let mut text = format!(
+                "{done}\n{}{}",
+                cluster_status(status),
+                unconfirmed_leave_warning(&change.untold_nodes)
+            );
             if let Some(count) = change.dropped_records {
                 let _ = writeln!(
                     text,
@@ -100,8 +104,8 @@ fn print_change(
     }
 }
 
-/// A warning if no member of the former cluster has confirmed that this node left.
-fn untold_text(nodes: &[String]) -> String {
+/// Returns a warning if no member of the former cluster has confirmed that this node left.
+fn unconfirmed_leave_warning(nodes: &[String]) -> String {
     if nodes.is_empty() {
         return String::new();
     }
@@ -119,7 +123,9 @@ fn with_cause(failed: &str, failure: Failure) -> Failure {
     let cause = match &refused.node {
         Some(node) => format!("{{{},{}}}", atom(&refused.error), atom(node)),
         None if refused.error == "node_not_in_cluster" => refused.error.clone(),
-        None => format!("{{{},\"{}\"}}", atom(&refused.error), plain(&refused.message).replace('"', "\\\"")),
+        None => {
+            format!("{{{},\"{}\"}}", atom(&refused.error), printable(&refused.message).replace('"', "\\\""))
+        }
     };
     let Refused { error, message, node } = refused;
     let text = format!("{failed}: {cause}\n");
@@ -131,11 +137,11 @@ fn with_cause(failed: &str, failure: Failure) -> Failure {
 #[serde(untagged)]
 enum DryRun {
     Plan(JoinPlan),
-    /// The named node is this one.
+    /// The join is ignored, because the target is the node itself.
     Ignored(ClusterChange),
 }
 
-fn join_plan(call: &mut Call<'_>) -> Outcome {
+fn join_plan(call: &mut CommandCall<'_>) -> Outcome {
     let target = json!({"node": call.arg(0), "dry_run": true});
     let failed = "Failed to join the cluster";
     let answer: DryRun = call
@@ -172,9 +178,9 @@ fn plan_text(plan: &JoinPlan) -> String {
     text
 }
 
-fn doctor(call: &mut Call<'_>) -> Outcome {
+fn doctor(call: &mut CommandCall<'_>) -> Outcome {
     let path = match call.args.first() {
-        Some(node) => format!("/api/v4/cluster/doctor?node={}", path_part(node)),
+        Some(node) => format!("/api/v4/cluster/doctor?node={}", percent_encode(node)),
         None => "/api/v4/cluster/doctor".to_owned(),
     };
     let findings: Vec<Finding> = call.api.get(&path)?;
@@ -204,7 +210,7 @@ fn doctor_text(findings: &[Finding]) -> String {
     for finding in findings {
         if finding.node != node {
             node = &finding.node;
-            let _ = writeln!(text, "{}", plain(node));
+            let _ = writeln!(text, "{}", printable(node));
         }
         let mark = match finding.result {
             Verdict::Ok => "ok",
@@ -212,28 +218,28 @@ fn doctor_text(findings: &[Finding]) -> String {
             Verdict::Warning => "WARN",
             Verdict::Skipped => "-",
         };
-        let _ = writeln!(text, "  {mark:<6} {:<16}: {}", finding.check, plain(&finding.found));
+        let _ = writeln!(text, "  {mark:<6} {:<16}: {}", finding.check, printable(&finding.found));
         if !finding.advice.is_empty() {
-            let _ = writeln!(text, "         what to do      : {}", plain(&finding.advice));
+            let _ = writeln!(text, "         what to do      : {}", printable(&finding.advice));
         }
     }
     text
 }
 
-fn discovery(call: &mut Call<'_>) -> Outcome {
+fn discovery(call: &mut CommandCall<'_>) -> Outcome {
     let discovery: Discovery = call.api.get("/api/v4/cluster/discovery")?;
     print_discovery(call, &discovery)
 }
 
-fn discovery_on(call: &mut Call<'_>) -> Outcome {
+fn discovery_on(call: &mut CommandCall<'_>) -> Outcome {
     set_discovery(call, json!({"enabled": true}))
 }
 
-fn discovery_off(call: &mut Call<'_>) -> Outcome {
+fn discovery_off(call: &mut CommandCall<'_>) -> Outcome {
     set_discovery(call, json!({"enabled": false}))
 }
 
-fn set_discovery(call: &mut Call<'_>, body: Value) -> Outcome {
+fn set_discovery(call: &mut CommandCall<'_>, body: Value) -> Outcome {
     let discovery: Discovery = call
         .api
         .send(Method::PUT, "/api/v4/cluster/discovery", Some(body))
@@ -241,17 +247,17 @@ fn set_discovery(call: &mut Call<'_>, body: Value) -> Outcome {
     print_discovery(call, &discovery)
 }
 
-fn print_discovery(call: &mut Call<'_>, discovery: &Discovery) -> Outcome {
+fn print_discovery(call: &mut CommandCall<'_>, discovery: &Discovery) -> Outcome {
     let state = if discovery.enabled { "on" } else { "off" };
-    let mut text = format!("Automatic cluster discovery ({}) is {state}.\n", plain(&discovery.strategy));
+    let mut text = format!("Automatic cluster discovery ({}) is {state}.\n", printable(&discovery.strategy));
     if let Some(answer) = &discovery.answer {
         let age = format::uptime(Duration::from_millis(answer.age_ms));
-        let _ = writeln!(text, "Asked {age} ago: {}", plain(&answer.asked));
+        let _ = writeln!(text, "Asked {age} ago: {}", printable(&answer.asked));
         for candidate in &answer.candidates {
-            let _ = writeln!(text, "  {}: {}", atom(&candidate.node), plain(&candidate.outcome));
+            let _ = writeln!(text, "  {}: {}", atom(&candidate.node), printable(&candidate.outcome));
         }
         for remark in &answer.remarks {
-            let _ = writeln!(text, "  {}", plain(remark));
+            let _ = writeln!(text, "  {}", printable(remark));
         }
     }
     call.print(discovery, text)

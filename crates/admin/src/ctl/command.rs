@@ -1,4 +1,4 @@
-//! A row of the table of commands, and the call of a command.
+//! The definition of an `emqx_ctl` command, and the state of one invocation.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -13,15 +13,15 @@ use serde_json::Value;
 use super::api_client::ApiClient;
 use super::failure::{Failure, Outcome};
 
-/// Interval of the messages about the progress.
+/// Interval between two progress messages.
 const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
 
 pub(super) struct Command {
     /// The words of the command. Words in angle brackets are arguments. `[Options]` at the end takes all further words.
     pub words: &'static str,
-    /// The text in the usage. Commands without a text are not in the usage.
+    /// The description in the usage text. A command with an empty description is not listed there.
     pub description: &'static str,
-    pub run: fn(&mut Call<'_>) -> Outcome,
+    pub run: fn(&mut CommandCall<'_>) -> Outcome,
 }
 
 /// A list of commands. Each row is `"words" => function, "description";`.
@@ -37,7 +37,7 @@ impl Command {
         self.words.split(' ').next().unwrap_or_default()
     }
 
-    /// Returns the arguments if the words are this command.
+    /// Returns the arguments if the command line `words` matches this command.
     pub fn matches<'a>(&self, words: &[&'a str]) -> Option<Vec<&'a str>> {
         let mut pattern: Vec<&str> = self.words.split_whitespace().collect();
         let has_options = pattern.pop_if(|last| *last == "[Options]").is_some();
@@ -48,7 +48,7 @@ impl Command {
         let mut args = Vec::new();
         for (expected, word) in pattern.into_iter().zip(words) {
             match expected.starts_with('<') {
-                // A flag is never the name of a node, or a remark. Client ids may look like flags.
+                // A word with `--` is never a node name or a `<Tags>` text. Client ids, however, may look like flags.
                 true if ["<Node>", "<Tags>"].contains(&expected) && word.starts_with("--") => return None,
                 true => args.push(*word),
                 false if expected == *word => {}
@@ -60,9 +60,9 @@ impl Command {
     }
 }
 
-/// The call of one command.
-pub(super) struct Call<'a> {
-    /// The words in place of those in angle brackets.
+/// One invocation of a command: its arguments, its API client and its output streams.
+pub(super) struct CommandCall<'a> {
+    /// The arguments: the words that were given for the `<placeholders>` of the command.
     pub args: Vec<&'a str>,
     pub api: ApiClient,
     pub json: bool,
@@ -70,7 +70,7 @@ pub(super) struct Call<'a> {
     pub err: &'a mut dyn Write,
 }
 
-impl Call<'_> {
+impl CommandCall<'_> {
     /// The n-th argument. Empty if this form of the command does not have it.
     pub fn arg(&self, n: usize) -> String {
         self.args.get(n).copied().unwrap_or_default().to_owned()
@@ -87,16 +87,16 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Requests a change that may take up to `limit`. Meanwhile standard error shows the lines of `progress`.
-    pub fn watch<T: DeserializeOwned + Send>(
+    /// Sends a POST request that may take up to `limit`. Meanwhile prints the lines of `progress` to standard error.
+    pub fn post_with_progress<T: DeserializeOwned + Send>(
         &mut self,
         path: &str,
         body: Option<Value>,
         limit: Duration,
         progress: impl Fn(&mut ApiClient) -> Option<String>,
     ) -> Result<T, Failure> {
-        let mut job = self.api.another();
-        job.allow(limit);
+        let mut job = self.api.new_for_same_node();
+        job.set_change_timeout(limit);
         let (done, answer) = channel();
         thread::scope(|scope| {
             scope.spawn(move || drop(done.send(job.send(Method::POST, path, body))));
@@ -109,7 +109,8 @@ impl Call<'_> {
                     Err(RecvTimeoutError::Timeout) => {}
                 }
                 if let Some(line) = progress(&mut self.api) {
-                    // The progress is no part of the output. This thread may hold the lock of standard error already.
+                    // Progress is not part of the command's output. Write it on this thread, which may already hold the lock
+                    // of stderr.
                     let _ = writeln!(io::stderr(), "{line}");
                 }
             }
@@ -120,7 +121,8 @@ impl Call<'_> {
     pub fn print_list<T: DeserializeOwned>(&mut self, path: &str, line: impl Fn(&T) -> String) -> Outcome {
         let (out, json) = (&mut *self.out, self.json);
         let mut is_first = true;
-        // Nothing is written before the first page has arrived, so that an earlier failure is a document of its own.
+        // Nothing is written before the first page arrives, so that an earlier failure can be printed as a valid JSON
+        // document.
         self.api.get_pages(path, &mut |item: Value| {
             if json {
                 out.write_all(if is_first { b"[\n" } else { b",\n" })?;

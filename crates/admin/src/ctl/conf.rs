@@ -1,14 +1,14 @@
 //! Commands about settings: `conf`.
 
-use config::cluster_values::{is_key, object_of, unknown};
+use config::cluster_values::{is_key, object_prefix, unknown_key_message};
 use hyper::Method;
 use platform::format::local_time;
 use serde_json::{Map, Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::plain;
+use super::term::printable;
 use crate::api::settings::SourcedValue;
 use crate::api::settings::changes::PastChange;
 use crate::api::settings::comparison::{ClusterSettings, ComparedSetting};
@@ -21,8 +21,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "conf get <Key>" => get, "Print the value that this node uses";
     "conf diff" => diff, "Show the settings in which nodes differ, or that wait for a restart";
     "conf set <Key>=<Value> [Options]" => set, "Set one or more values on all nodes; also <Key> <Value>. Option: --dry-run";
-    "conf unset <Key> [Options]" => |call| take_away(call, "unset"), "Let the files count again for these keys. Option: --dry-run";
-    "conf remove <Name> [Options]" => |call| take_away(call, "remove"), "Remove listener.TYPE.NAME, zone.NAME or a key on all nodes. Option: --dry-run";
+    "conf unset <Key> [Options]" => |call| unset_or_remove(call, "unset"), "Let the files count again for these keys. Option: --dry-run";
+    "conf remove <Name> [Options]" => |call| unset_or_remove(call, "remove"), "Remove listener.TYPE.NAME, zone.NAME or a key on all nodes. Option: --dry-run";
     "conf reload [Options]" => reload, "Read the files of this node again. Options: --all (nodes), --dry-run";
     "conf history" => history, "List the changes of the cluster's values, the newest first";
     "conf undo [Options]" => undo, "Take back the latest change, or that with the given id. Option: --dry-run";
@@ -30,28 +30,28 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 
 const PATH: &str = "/api/v4/settings";
 
-fn misuse(why: &str) -> Failure {
-    Failure::message("bad_parameter", why, format!("Error: {}\n", plain(why)))
+fn usage_error(why: &str) -> Failure {
+    Failure::message("bad_parameter", why, format!("Error: {}\n", printable(why)))
 }
 
 /// Removes an option from the arguments, and returns whether it was there.
-fn take_flag(call: &mut Call<'_>, flag: &str) -> bool {
+fn take_flag(call: &mut CommandCall<'_>, flag: &str) -> bool {
     call.args.extract_if(.., |word| *word == flag).count() > 0
 }
 
-fn set(call: &mut Call<'_>) -> Outcome {
+fn set(call: &mut CommandCall<'_>) -> Outcome {
     let dry_run = take_flag(call, "--dry-run");
     let form = "write KEY VALUE or KEY=VALUE for each setting, with quotes around a value that has blanks";
-    let set = pairs(&call.args).ok_or_else(|| misuse(form))?;
-    // A variable of the shell that is not set must not remove a setting.
+    let set = parse_key_value_pairs(&call.args).ok_or_else(|| usage_error(form))?;
+    // Refuse empty values: an unset shell variable must not remove a setting.
     if set.values().any(|value| value == "") {
-        return Err(misuse("a value is empty; `conf unset` and `conf remove` take a value away"));
+        return Err(usage_error("a value is empty; `conf unset` and `conf remove` take a value away"));
     }
-    send(call, Method::PUT, PATH, json!({"set": set, "dry_run": dry_run}))
+    send_and_print_report(call, Method::PUT, PATH, json!({"set": set, "dry_run": dry_run}))
 }
 
-/// Reads `KEY=VALUE`, `KEY = VALUE` or a single `KEY VALUE`. With several of the last form, half of a password could be taken for a key.
-fn pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
+/// Parses `KEY=VALUE`, `KEY = VALUE` or a single `KEY VALUE`. With several of those, half a password could become a key.
+fn parse_key_value_pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
     let mut all = Map::new();
     loop {
         let (key, value, rest) = match words {
@@ -69,43 +69,50 @@ fn pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
     }
 }
 
-fn take_away(call: &mut Call<'_>, field: &str) -> Outcome {
+fn unset_or_remove(call: &mut CommandCall<'_>, field: &str) -> Outcome {
     let dry_run = take_flag(call, "--dry-run");
-    // `emqx_ctl listeners` shows a listener as mqtt:tcp:external.
+    // Also accept a listener name as `emqx_ctl listeners` shows it, such as `mqtt:tcp:external`.
     let key = |word: &&str| {
         word.strip_prefix("mqtt:")
             .map_or((*word).to_owned(), |rest| format!("listener.{}", rest.replacen(':', ".", 1)))
     };
     let names: Vec<String> = call.args.iter().map(key).collect();
-    send(call, Method::PUT, PATH, json!({field: names, "dry_run": dry_run}))
+    send_and_print_report(call, Method::PUT, PATH, json!({field: names, "dry_run": dry_run}))
 }
 
-fn reload(call: &mut Call<'_>) -> Outcome {
+fn reload(call: &mut CommandCall<'_>) -> Outcome {
     let dry_run = take_flag(call, "--dry-run");
     let scope = if take_flag(call, "--all") { "" } else { "nodes/self/" };
     if !call.args.is_empty() {
-        return Err(misuse("the options are --all and --dry-run"));
+        return Err(usage_error("the options are --all and --dry-run"));
     }
-    send(call, Method::POST, &format!("/api/v4/{scope}settings/reload"), json!({"dry_run": dry_run}))
+    send_and_print_report(
+        call,
+        Method::POST,
+        &format!("/api/v4/{scope}settings/reload"),
+        json!({"dry_run": dry_run}),
+    )
 }
 
-fn undo(call: &mut Call<'_>) -> Outcome {
+fn undo(call: &mut CommandCall<'_>) -> Outcome {
     let dry_run = take_flag(call, "--dry-run");
     if call.args.len() > 1 {
-        return Err(misuse("name one change; the only option is --dry-run"));
+        return Err(usage_error("name one change; the only option is --dry-run"));
     }
     let body = json!({"id": call.args.first(), "dry_run": dry_run});
-    send(call, Method::POST, &format!("{PATH}/undo"), body)
+    send_and_print_report(call, Method::POST, &format!("{PATH}/undo"), body)
 }
 
-fn send(call: &mut Call<'_>, method: Method, path: &str, body: Value) -> Outcome {
+fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str, body: Value) -> Outcome {
     let report: Report = call.api.send(method, path, Some(body)).map_err(|failure| match failure {
-        Failure::Refused(Refused { error, message, .. }) => {
-            Failure::message(&error, &message, format!("Error: {}", text(message.lines().map(str::to_owned))))
-        }
+        Failure::Refused(Refused { error, message, .. }) => Failure::message(
+            &error,
+            &message,
+            format!("Error: {}", printable_lines(message.lines().map(str::to_owned))),
+        ),
         other => other,
     })?;
-    // The report names them.
+    // The report itself names the nodes that did not answer, so suppress the general warning.
     call.api.silent.clear();
     let Report { id, dry_run, changes, needs_restart, warnings, nodes, away } = &report;
     let mut lines: Vec<String> = changes.iter().map(|change| change_line(change, nodes)).collect();
@@ -127,13 +134,15 @@ fn send(call: &mut Call<'_>, method: Method, path: &str, body: Value) -> Outcome
         None if changes.is_empty() => "Nothing to change.".to_owned(),
         None => format!("Reloaded on {nodes}."),
     });
-    call.print(&report, text(lines))
+    call.print(&report, printable_lines(lines))
 }
 
 fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
     let effect = match (change.effect, change.by.as_deref().unwrap_or_default()) {
-        // A listener opens, moves or closes at once.
-        (SettingEffect::Live, _) if object_of(&change.name) == Some(change.name.as_str()) => String::new(),
+        // Opening, moving or closing a listener takes effect at once, so it needs no remark.
+        (SettingEffect::Live, _) if object_prefix(&change.name) == Some(change.name.as_str()) => {
+            String::new()
+        }
         (SettingEffect::Live, _) if change.applies == "new_connections" => {
             " (for new connections)".to_owned()
         }
@@ -150,10 +159,15 @@ fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
     };
     let nodes =
         if change.nodes == all_nodes { String::new() } else { format!(" on {}", change.nodes.join(", ")) };
-    format!("{}: {} -> {}{effect}{nodes}", change.name, word(&change.old), word(&change.new))
+    format!(
+        "{}: {} -> {}{effect}{nodes}",
+        change.name,
+        display_value(&change.old),
+        display_value(&change.new)
+    )
 }
 
-fn history(call: &mut Call<'_>) -> Outcome {
+fn history(call: &mut CommandCall<'_>) -> Outcome {
     let all: Vec<PastChange> = call.api.get(&format!("{PATH}/history"))?;
     let mut lines = Vec::new();
     for PastChange { id, at, node, account, undoes, is_undone, changes } in &all {
@@ -161,15 +175,18 @@ fn history(call: &mut Call<'_>) -> Outcome {
         let undone = if *is_undone { ", undone" } else { "" };
         lines.push(format!("{id} {} by {account} on {node}{undoes}{undone}", local_time(*at)));
         lines.extend(
-            changes.iter().map(|it| format!("  {}: {} -> {}", it.name, word(&it.old), word(&it.new))),
+            changes
+                .iter()
+                .map(|it| format!("  {}: {} -> {}", it.name, display_value(&it.old), display_value(&it.new))),
         );
     }
-    call.print(&all, text(lines))
+    call.print(&all, printable_lines(lines))
 }
 
 /// Returns the settings whose keys begin with the argument.
-fn read(call: &mut Call<'_>) -> Result<ClusterSettings, Failure> {
-    let all: ClusterSettings = call.api.get(&format!("{PATH}/cluster?prefix={}", path_part(&call.arg(0))))?;
+fn fetch_settings(call: &mut CommandCall<'_>) -> Result<ClusterSettings, Failure> {
+    let all: ClusterSettings =
+        call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))?;
     if !all.older.is_empty() {
         writeln!(call.err, "Nodes of an older release are not compared: {}.", all.older.join(", "))?;
     }
@@ -177,61 +194,70 @@ fn read(call: &mut Call<'_>) -> Result<ClusterSettings, Failure> {
 }
 
 fn not_found(key: &str) -> Failure {
-    let why = if is_key(key) { unknown(key) } else { "no key begins so".to_owned() };
+    let why = if is_key(key) { unknown_key_message(key) } else { "no key begins so".to_owned() };
     Failure::message("not_found", &why, format!("Error: {why}\n"))
 }
 
-fn show(call: &mut Call<'_>) -> Outcome {
-    let all = read(call)?.settings;
+fn show(call: &mut CommandCall<'_>) -> Outcome {
+    let all = fetch_settings(call)?.settings;
     if all.is_empty() {
         return Err(not_found(&call.arg(0)));
     }
-    call.print(&all, text(all.iter().flat_map(setting_lines)))
+    call.print(&all, printable_lines(all.iter().flat_map(setting_lines)))
 }
 
-fn diff(call: &mut Call<'_>) -> Outcome {
-    let mut all = read(call)?.settings;
+fn diff(call: &mut CommandCall<'_>) -> Outcome {
+    let mut all = fetch_settings(call)?.settings;
     all.retain(|ComparedSetting { setting, agree, nodes }| {
         let waits = setting.after_restart.is_some() || nodes.iter().any(|its| its.after_restart.is_some());
         waits || (!agree && setting.name != "node.name")
     });
     let none = all.is_empty().then(|| "The nodes agree, and nothing waits for a restart.".to_owned());
-    call.print(&all, text(all.iter().flat_map(setting_lines).chain(none)))
+    call.print(&all, printable_lines(all.iter().flat_map(setting_lines).chain(none)))
 }
 
-fn cluster_values(call: &mut Call<'_>) -> Outcome {
-    let all = read(call)?.values;
-    call.print(&all, text(all.iter().map(|(key, value)| format!("{key} = {}", word(&Some(value.clone()))))))
+fn cluster_values(call: &mut CommandCall<'_>) -> Outcome {
+    let all = fetch_settings(call)?.values;
+    call.print(
+        &all,
+        printable_lines(
+            all.iter().map(|(key, value)| format!("{key} = {}", display_value(&Some(value.clone())))),
+        ),
+    )
 }
 
-fn get(call: &mut Call<'_>) -> Outcome {
+fn get(call: &mut CommandCall<'_>) -> Outcome {
     let key = call.arg(0);
-    let found =
-        read(call)?.settings.into_iter().find(|it| it.setting.name == key).ok_or_else(|| not_found(&key))?;
-    call.print(&found, text(found.setting.value.clone()))
+    let found = fetch_settings(call)?
+        .settings
+        .into_iter()
+        .find(|it| it.setting.name == key)
+        .ok_or_else(|| not_found(&key))?;
+    call.print(&found, printable_lines(found.setting.value.clone()))
 }
 
 fn setting_lines(ComparedSetting { setting, agree, nodes }: &ComparedSetting) -> Vec<String> {
-    let other = |how: &str, it: &SourcedValue| format!("; {how} {} of {}", word(&it.value), it.source);
+    let other =
+        |how: &str, it: &SourcedValue| format!("; {how} {} of {}", display_value(&it.value), it.source);
     let later =
         |it: &Option<SourcedValue>| it.as_ref().map(|it| other("after a restart", it)).unwrap_or_default();
     let mut line = format!(
         "{} = {}  # {}{}",
         setting.name,
-        word(&setting.value),
+        display_value(&setting.value),
         setting.source,
         later(&setting.after_restart)
     );
     line.extend(setting.shadowed.iter().map(|it| other("hides", it)));
     line.extend((!setting.has_effect).then_some("; no effect"));
     line.extend((!agree).then_some("; THE NODES DIFFER"));
-    let of_nodes = nodes
-        .iter()
-        .map(|it| format!("  {}: {}  # {}{}", it.node, word(&it.value), it.source, later(&it.after_restart)));
+    let of_nodes = nodes.iter().map(|it| {
+        format!("  {}: {}  # {}{}", it.node, display_value(&it.value), it.source, later(&it.after_restart))
+    });
     std::iter::once(line).chain(of_nodes).collect()
 }
 
-fn word(value: &Option<String>) -> &str {
+fn display_value(value: &Option<String>) -> &str {
     match value.as_deref() {
         None => "(not set)",
         Some("") => "(removed)",
@@ -239,6 +265,6 @@ fn word(value: &Option<String>) -> &str {
     }
 }
 
-fn text(lines: impl IntoIterator<Item = String>) -> String {
-    lines.into_iter().map(|line| plain(&line) + "\n").collect()
+fn printable_lines(lines: impl IntoIterator<Item = String>) -> String {
+    lines.into_iter().map(|line| printable(&line) + "\n").collect()
 }

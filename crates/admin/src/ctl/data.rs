@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::data::ExportFile;
 use crate::transfer::{Imported, Progress};
 
@@ -21,21 +21,22 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "data import <File> --env <Json>" => import, "Replace keys of the file before the import";
 };
 
-fn export(call: &mut Call<'_>, query: &str) -> Outcome {
+fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
     let failed = |failure| match failure {
         Failure::Refused(refused) => {
-            let text = format!("The emqx data export failed due to {}.\n", plain(&refused.message));
+            let text = format!("The emqx data export failed due to {}.\n", printable(&refused.message));
             Failure::message(&refused.error, &refused.message, text)
         }
         other => other,
     };
-    let file: ExportFile = watched(call, &format!("/api/v4/data/export{query}"), None).map_err(failed)?;
+    let file: ExportFile =
+        run_job_with_progress(call, &format!("/api/v4/data/export{query}"), None).map_err(failed)?;
     let path = call.api.data_dir().join("backup").join(&file.filename);
     let text = format!("The emqx data has been successfully exported to {}.\n", path.display());
     call.print(&file, text)
 }
 
-fn import(call: &mut Call<'_>) -> Outcome {
+fn import(call: &mut CommandCall<'_>) -> Outcome {
     let file = call.arg(0);
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
     if let Some(env) = call.args.get(1) {
@@ -48,29 +49,29 @@ fn import(call: &mut Call<'_>) -> Outcome {
     let failed = |failure| match failure {
         Failure::Refused(refused) => {
             let reason = match refused.error.as_str() {
-                "not_found" => format!("not_found while reading {}.", plain(&file)),
-                _ => plain(&refused.message),
+                "not_found" => format!("not_found while reading {}.", printable(&file)),
+                _ => printable(&refused.message),
             };
             let text = format!("The emqx data import failed: {reason}\n");
             Failure::message(&refused.error, &refused.message, text)
         }
         other => other,
     };
-    let done: Imported = watched(call, "/api/v4/data/import", Some(body)).map_err(failed)?;
+    let done: Imported = run_job_with_progress(call, "/api/v4/data/import", Some(body)).map_err(failed)?;
     let mut text = "The emqx data has been imported successfully.\n".to_owned();
     for (kind, names) in &done.skipped {
-        text += &format!("Not imported: {kind}: {}\n", plain(&names.join(", ")));
+        text += &format!("Not imported: {kind}: {}\n", printable(&names.join(", ")));
     }
     call.print(&done, text)
 }
 
-/// Requests a job. While it runs, standard error shows its progress.
-fn watched<T: DeserializeOwned + Send>(
-    call: &mut Call<'_>,
+/// Requests an export or import job. While it runs, standard error shows its progress.
+fn run_job_with_progress<T: DeserializeOwned + Send>(
+    call: &mut CommandCall<'_>,
     path: &str,
     body: Option<Value>,
 ) -> Result<T, Failure> {
-    call.watch(path, body, JOB_TIMEOUT, |api| {
+    call.post_with_progress(path, body, JOB_TIMEOUT, |api| {
         let Progress { job, done, total } = api.get("/api/v4/data/progress").ok()?;
         let far = if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
         Some(format!("{}: {far}", job?))

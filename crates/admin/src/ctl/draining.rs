@@ -5,14 +5,14 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, atoms, plain};
+use super::term::{atom, atom_list, printable};
 use crate::api::alarms::AlarmJson;
 use crate::api::coordinator::{ALREADY_STARTED, FAILED, NOT_STARTED};
 use crate::api::draining::{EvictionStatus, GlobalStatus, Status};
-use crate::draining::options::Fields;
+use crate::draining::options::OptionFields;
 use crate::draining::progress::{Progress, Stats};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -29,28 +29,28 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 const PATH: &str = "/api/v4/load_rebalance";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-fn start(call: &mut Call<'_>) -> Outcome {
+fn start(call: &mut CommandCall<'_>) -> Outcome {
     if call.args.contains(&"--evacuation") {
         return start_evacuation(call);
     }
-    let fields = fields(&call.args)?;
+    let fields = parse_option_fields(&call.args)?;
     post(call, "start", Some(fields), "Rebalance started\n").map_err(start_failure)
 }
 
-fn start_evacuation(call: &mut Call<'_>) -> Outcome {
+fn start_evacuation(call: &mut CommandCall<'_>) -> Outcome {
     call.args.retain(|word| *word != "--evacuation");
-    let fields = fields(&call.args)?;
+    let fields = parse_option_fields(&call.args)?;
     post(call, "evacuation/start", Some(fields), "Rebalance(evacuation) started\n").map_err(|failure| {
         match failure {
             Failure::Refused(refused) if refused.error == ALREADY_STARTED => {
-                failed(ALREADY_STARTED, "Rebalance is already enabled")
+                failure_with_text(ALREADY_STARTED, "Rebalance is already enabled")
             }
             other => start_failure(other),
         }
     })
 }
 
-fn stop(call: &mut Call<'_>) -> Outcome {
+fn stop(call: &mut CommandCall<'_>) -> Outcome {
     for (path, text) in
         [("evacuation/stop", "Rebalance(evacuation) stopped\n"), ("stop", "Rebalance stopped\n")]
     {
@@ -59,18 +59,18 @@ fn stop(call: &mut Call<'_>) -> Outcome {
             outcome => return outcome,
         }
     }
-    Err(failed(NOT_STARTED, "Rebalance is already disabled"))
+    Err(failure_with_text(NOT_STARTED, "Rebalance is already disabled"))
 }
 
-fn post(call: &mut Call<'_>, path: &str, body: Option<Fields>, text: &str) -> Outcome {
+fn post(call: &mut CommandCall<'_>, path: &str, body: Option<OptionFields>, text: &str) -> Outcome {
     call.api.send::<Value>(Method::POST, &format!("{PATH}/self/{path}"), body.map(Value::Object))?;
     call.print(&json!({"result": "ok"}), text)
 }
 
 /// Turns `--a-b VALUE` and `--a-b=VALUE` into the field `a_b`. The node checks the names and values.
-fn fields(words: &[&str]) -> Result<Fields, Failure> {
+fn parse_option_fields(words: &[&str]) -> Result<OptionFields, Failure> {
     let invalid = |why: String| start_error("bad_parameter", &why);
-    let (mut words, mut fields) = (words.iter().copied(), Fields::new());
+    let (mut words, mut fields) = (words.iter().copied(), OptionFields::new());
     while let Some(word) = words.next() {
         let option = word.strip_prefix("--");
         let option =
@@ -85,7 +85,7 @@ fn fields(words: &[&str]) -> Result<Fields, Failure> {
     Ok(fields)
 }
 
-/// Words a refusal with the name of the option in place of that of the field.
+/// Rewrites an API error so that it names the command line option in place of the JSON field.
 fn start_failure(failure: Failure) -> Failure {
     let Failure::Refused(Refused { error, message, .. }) = failure else { return failure };
     match message.strip_prefix("invalid ").and_then(|rest| rest.split_once(':')) {
@@ -95,52 +95,52 @@ fn start_failure(failure: Failure) -> Failure {
 }
 
 fn start_error(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("Rebalance start error: {}\n", plain(message)))
+    Failure::message(error, message, format!("Rebalance start error: {}\n", printable(message)))
 }
 
-fn failed(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("{}\n", plain(message)))
+fn failure_with_text(error: &str, message: &str) -> Failure {
+    Failure::message(error, message, format!("{}\n", printable(message)))
 }
 
-fn node_status(call: &mut Call<'_>) -> Outcome {
-    let node = path_part(call.args.first().unwrap_or(&"self"));
-    let status = call.api.get_bare(&format!("{PATH}/{node}/status"))?;
+fn node_status(call: &mut CommandCall<'_>) -> Outcome {
+    let node = percent_encode(call.args.first().unwrap_or(&"self"));
+    let status = call.api.get_unwrapped(&format!("{PATH}/{node}/status"))?;
     match &status {
         Status::Disabled => call.print(&status, "Rebalance disabled\n"),
         Status::Enabled { process, progress } => {
-            call.print(&status, format!("Rebalance type: {process}\n{}", describe(progress)))
+            call.print(&status, format!("Rebalance type: {process}\n{}", progress_text(progress)))
         }
     }
 }
 
-fn status(call: &mut Call<'_>) -> Outcome {
+fn status(call: &mut CommandCall<'_>) -> Outcome {
     let all = global_status(call)?;
     call.api.silent.extend(all.silent.iter().cloned());
     let section = |progress: &Progress| {
         let role = if progress.rebalance.is_some() { "rebalance coordinator" } else { "evacuation" };
         let node = atom(progress.node.as_deref().unwrap_or_default());
-        format!("{:-<68}\nNode {node}: {role}\n{}", "", describe(progress))
+        format!("{:-<68}\nNode {node}: {role}\n{}", "", progress_text(progress))
     };
     call.print(&all, all.evacuations.iter().chain(&all.rebalances).map(section).collect::<String>())
 }
 
-fn global_status(call: &mut Call<'_>) -> Result<GlobalStatus, Failure> {
-    call.api.get_bare(&format!("{PATH}/global_status"))
+fn global_status(call: &mut CommandCall<'_>) -> Result<GlobalStatus, Failure> {
+    call.api.get_unwrapped(&format!("{PATH}/global_status"))
 }
 
-fn eviction_status(call: &mut Call<'_>) -> Outcome {
-    let status = call.api.get_bare("/api/v4/node_eviction/status")?;
+fn eviction_status(call: &mut CommandCall<'_>) -> Outcome {
+    let status = call.api.get_unwrapped("/api/v4/node_eviction/status")?;
     let word = if matches!(status, EvictionStatus::Disabled) { "disabled" } else { "enabled" };
     call.print(&status, format!("Eviction status: {word}\n"))
 }
 
-fn describe(progress: &Progress) -> String {
+fn progress_text(progress: &Progress) -> String {
     let (stats, sides) = (progress.stats, progress.rebalance.as_ref());
-    let mut lines = vec![format!("Rebalance state: {}", plain(&progress.state))];
+    let mut lines = vec![format!("Rebalance state: {}", printable(&progress.state))];
     if let Some(sides) = sides {
         lines.push(format!("Coordinator node: {}", atom(&sides.coordinator_node)));
-        lines.push(format!("Donor nodes: {}", atoms(&sides.donors)));
-        lines.push(format!("Recipient nodes: {}", atoms(&sides.recipients)));
+        lines.push(format!("Donor nodes: {}", atom_list(&sides.donors)));
+        lines.push(format!("Recipient nodes: {}", atom_list(&sides.recipients)));
     }
     lines.push(format!("Connection eviction rate: {} connections/second", progress.connection_eviction_rate));
     lines.push(format!("Session eviction rate: {} sessions/second", progress.session_eviction_rate));
@@ -152,7 +152,7 @@ fn describe(progress: &Progress) -> String {
             .push(format!("Current average donor node disconnected session count: {}", sides.donor_sess_avg));
     } else {
         lines.push(format!("Session goal: {}", progress.session_goal));
-        lines.push(format!("Session recipient nodes: {}", atoms(&progress.session_recipients)));
+        lines.push(format!("Session recipient nodes: {}", atom_list(&progress.session_recipients)));
     }
     lines.push("Channel statistics:".into());
     lines.push(format!("  current_connected: {}", stats.current_connected));
@@ -165,22 +165,25 @@ fn describe(progress: &Progress) -> String {
     lines.join("\n") + "\n"
 }
 
-fn wait(call: &mut Call<'_>) -> Outcome {
+fn wait(call: &mut CommandCall<'_>) -> Outcome {
     if own_evacuation(call)?.is_some() {
         return wait_for_evacuation(call);
     }
     let coordinator = global_status(call)?.rebalances.pop().and_then(|progress| progress.node);
-    wait_for_rebalance(call, &coordinator.ok_or_else(|| failed(NOT_STARTED, "Rebalance disabled"))?)
+    wait_for_rebalance(
+        call,
+        &coordinator.ok_or_else(|| failure_with_text(NOT_STARTED, "Rebalance disabled"))?,
+    )
 }
 
-fn own_evacuation(call: &mut Call<'_>) -> Result<Option<Progress>, Failure> {
-    Ok(match call.api.get_bare(&format!("{PATH}/self/status"))? {
+fn own_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failure> {
+    Ok(match call.api.get_unwrapped(&format!("{PATH}/self/status"))? {
         Status::Enabled { progress, .. } if progress.rebalance.is_none() => Some(*progress),
         _ => None,
     })
 }
 
-fn wait_for_evacuation(call: &mut Call<'_>) -> Outcome {
+fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
     let mut shown = String::new();
     while let Some(progress) = own_evacuation(call)? {
         match (progress.state.as_str(), progress.stats) {
@@ -190,32 +193,32 @@ fn wait_for_evacuation(call: &mut Call<'_>) -> Outcome {
             ("prohibiting", Stats { unmoved_sessions: count @ 1.., .. }) => {
                 let message =
                     format!("{count} sessions could not move; `emqx_ctl alarms list` has the cause");
-                return Err(failed("sessions_not_moved", &message));
+                return Err(failure_with_text("sessions_not_moved", &message));
             }
-            _ => show_and_pause(call, &progress, &mut shown)?,
+            _ => print_progress_and_sleep(call, &progress, &mut shown)?,
         }
     }
-    Err(failed("stopped", "The evacuation was stopped"))
+    Err(failure_with_text("stopped", "The evacuation was stopped"))
 }
 
-fn wait_for_rebalance(call: &mut Call<'_>, coordinator: &str) -> Outcome {
+fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome {
     let mut shown = String::new();
     let is_awaited = |progress: &Progress| progress.node.as_deref() == Some(coordinator);
     while let Some(progress) = global_status(call)?.rebalances.into_iter().find(is_awaited) {
-        show_and_pause(call, &progress, &mut shown)?;
+        print_progress_and_sleep(call, &progress, &mut shown)?;
     }
     let alarms: Vec<AlarmJson> =
-        call.api.get(&format!("/api/v4/nodes/{}/alarms/activated", path_part(coordinator)))?;
+        call.api.get(&format!("/api/v4/nodes/{}/alarms/activated", percent_encode(coordinator)))?;
     match alarms.iter().find(|alarm| alarm.name == FAILED) {
-        Some(alarm) => Err(failed(FAILED, &alarm.message)),
+        Some(alarm) => Err(failure_with_text(FAILED, &alarm.message)),
         None => call.print(&json!({"result": "ok"}), "The rebalance has ended\n"),
     }
 }
 
-/// Prints a line on stderr if the state or a count differs from the one `shown` last.
-fn show_and_pause(call: &mut Call<'_>, progress: &Progress, shown: &mut String) -> Outcome {
+/// Prints a progress line on stderr if it differs from `shown`, the previous line. Then sleeps for the poll interval.
+fn print_progress_and_sleep(call: &mut CommandCall<'_>, progress: &Progress, shown: &mut String) -> Outcome {
     let Stats { current_connected, current_disconnected_sessions, .. } = progress.stats;
-    let state = plain(&progress.state);
+    let state = printable(&progress.state);
     let line = format!(
         "{state}: {current_connected} clients, {current_disconnected_sessions} sessions without a client"
     );

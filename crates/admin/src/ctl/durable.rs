@@ -7,9 +7,9 @@ use node::status::{QueueStatus, ReplicaStatus, Role};
 use platform::format::{size, uptime};
 use serde_json::json;
 
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::durable::{Adoption, Founding, NodeDurable};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -18,24 +18,27 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "durable found" => found, "Begin the replicated sessions of a new cluster although seeds are silent";
 };
 
-/// Pause between two looks at the sessions that move, and the time without progress after which `durable adopt` fails.
+/// Polling interval of `durable adopt`, and the time without progress after which the command fails.
 const ADOPT_PAUSE: Duration = Duration::from_millis(250);
 const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 
 const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
 const OLD_RULES: &str = "Off until all members run this release: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
-fn status(call: &mut Call<'_>) -> Outcome {
+fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions")?;
 
-    let mut text: String =
-        most_informed(&nodes).map(summary).into_iter().chain(nodes.iter().map(line)).collect();
+    let mut text: String = most_current_replica(&nodes)
+        .map(quorum_summary)
+        .into_iter()
+        .chain(nodes.iter().map(node_line))
+        .collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
-    text.extend(most_informed(&nodes).map(queues));
+    text.extend(most_current_replica(&nodes).map(queues_text));
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
 }
 
-fn adopt(call: &mut Call<'_>) -> Outcome {
+fn adopt(call: &mut CommandCall<'_>) -> Outcome {
     let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
     loop {
         let state: Adoption = call.api.send(Method::POST, "/api/v4/durable_sessions/adopt", None)?;
@@ -52,7 +55,7 @@ fn adopt(call: &mut Call<'_>) -> Outcome {
                 if state.left < fewest {
                     (fewest, progress_at) = (state.left, Instant::now());
                     if !call.json {
-                        writeln!(call.out, "{} to go", counted(fewest, "session"))?;
+                        writeln!(call.out, "{} to go", count_with_noun(fewest, "session"))?;
                         call.out.flush()?;
                     }
                 }
@@ -64,14 +67,14 @@ fn adopt(call: &mut Call<'_>) -> Outcome {
             }
             Adoption { left, .. } => format!(
                 "Not replicated: {}. A session moves only if its unacknowledged messages and its largest queued one have at most 12 MB.",
-                counted(*left, "session")
+                count_with_noun(*left, "session")
             ),
         };
         return Err(Failure::message("not_adopted", &fault, format!("{fault}\n")));
     }
 }
 
-fn found(call: &mut Call<'_>) -> Outcome {
+fn found(call: &mut CommandCall<'_>) -> Outcome {
     let answer: Founding = call.api.send(Method::POST, "/api/v4/durable_sessions/found", None)?;
     let text = match answer.founded {
         true => "This node begins the replicated sessions of a new cluster.\n",
@@ -80,10 +83,10 @@ fn found(call: &mut Call<'_>) -> Outcome {
     call.print(&answer, text)
 }
 
-/// A warning for `cluster force-leave` if the replicated sessions have no quorum.
-pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
+/// Returns a data loss warning for `cluster force-leave` if the replicated sessions have no quorum.
+pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<String> {
     let (nodes, _) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions").ok()?;
-    let best = most_informed(&nodes)
+    let best = most_current_replica(&nodes)
         .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
     let others: Vec<&str> =
         best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
@@ -96,13 +99,13 @@ pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
     ))
 }
 
-fn most_informed(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
+fn most_current_replica(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
     let replicas = nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
-    // A node of an earlier release reports no sizes.
+    // Prefer a replica that reports queued bytes, because a node of an earlier release reports no sizes.
     replicas.max_by_key(|one| (one.has_quorum, one.generation, one.queued_bytes > 0, one.applied))
 }
 
-fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
+fn node_line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
     if !stored.enabled && stored.sessions == 0 {
         return format!("{node}: sessions are in memory only (mqtt.session_durability)\n");
     }
@@ -112,27 +115,28 @@ fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
         many => format!("{many} clients wait for the disk, the first for {} ms", stored.waiting_ms),
     };
     let has_local = stored.replica.is_none() || stored.sessions > 0;
-    let local = has_local
-        .then(|| format!("{} on disk ({})", counted(stored.sessions, "session"), size(stored.log_bytes)));
+    let local = has_local.then(|| {
+        format!("{} on disk ({})", count_with_noun(stored.sessions, "session"), size(stored.log_bytes))
+    });
     let parts: Vec<String> = stored
         .replica
         .iter()
-        .map(copy)
+        .map(replica_text)
         .chain(local)
         .chain([waiting])
-        .chain(stored.replica.iter().flat_map(disk_and_import))
+        .chain(stored.replica.iter().flat_map(disk_and_import_texts))
         .collect();
     format!("{node}: {}\n", parts.join(", "))
 }
 
-fn summary(replica: &ReplicaStatus) -> String {
+fn quorum_summary(replica: &ReplicaStatus) -> String {
     let ReplicaStatus { generation, term, .. } = replica;
     let (voters, unheard) = (replica.voters.join(", "), replica.unheard.join(", "));
     let waits = if unheard.is_empty() { String::new() } else { format!("; waiting for {unheard}") };
     let contents = format!(
         "{} with {}",
-        counted(replica.sessions, "replicated session"),
-        counted(replica.queued, "message")
+        count_with_noun(replica.sessions, "replicated session"),
+        count_with_noun(replica.queued, "message")
     );
     match &replica.leader {
         _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
@@ -149,7 +153,7 @@ fn summary(replica: &ReplicaStatus) -> String {
     }
 }
 
-fn copy(replica: &ReplicaStatus) -> String {
+fn replica_text(replica: &ReplicaStatus) -> String {
     let role = match replica.role {
         Role::Leader => "leader",
         Role::Voter => "voter",
@@ -178,42 +182,42 @@ fn copy(replica: &ReplicaStatus) -> String {
     format!("{role}, {state}, journal {}", size(replica.journal_bytes))
 }
 
-fn disk_and_import(replica: &ReplicaStatus) -> impl Iterator<Item = String> {
+fn disk_and_import_texts(replica: &ReplicaStatus) -> impl Iterator<Item = String> {
     let import = replica.import.map(|import| match import.total {
         0 => "imports its earlier sessions".to_owned(),
-        total => format!("has imported {} of {}", import.done, counted(total, "message")),
+        total => format!("has imported {} of {}", import.done, count_with_noun(total, "message")),
     });
     replica.disk_free_bytes.map(|bytes| format!("{} free", size(bytes))).into_iter().chain(import)
 }
 
-fn queues(replica: &ReplicaStatus) -> String {
+fn queues_text(replica: &ReplicaStatus) -> String {
     if replica.queued_bytes == 0 {
         return String::new();
     }
     let mut text = format!("Queued: {}\n", size(replica.queued_bytes));
     if let Some(QueueStatus { name, age_ms, .. }) = &replica.oldest_queue {
         let age = uptime(Duration::from_millis(*age_ms));
-        text += &format!("Oldest message: {age}, for {}\nLargest queues:\n", plain(name));
+        text += &format!("Oldest message: {age}, for {}\nLargest queues:\n", printable(name));
     }
-    text.extend(replica.largest_queues.iter().map(queue));
+    text.extend(replica.largest_queues.iter().map(queue_line));
     text
 }
 
-fn queue(QueueStatus { name, messages, bytes, bytes_max, refuses, .. }: &QueueStatus) -> String {
+fn queue_line(QueueStatus { name, messages, bytes, bytes_max, refuses, .. }: &QueueStatus) -> String {
     let overflow = if *refuses { "refuses publishers" } else { "drops the oldest" };
     let limit = (bytes * 100)
         .checked_div(*bytes_max)
         .map(|percent| format!(" of {} ({percent} %), {overflow} when full", size(*bytes_max)));
     format!(
         "  {}: {}, {}{}\n",
-        plain(name),
-        counted(*messages, "message"),
+        printable(name),
+        count_with_noun(*messages, "message"),
         size(*bytes),
         limit.unwrap_or_default()
     )
 }
 
-fn counted(count: u64, thing: &str) -> String {
+fn count_with_noun(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
@@ -241,7 +245,7 @@ mod tests {
             r"  a\nb: 2 messages, 3.00K of 4.00K (75 %), refuses publishers when full",
             r"  a\nb: 2 messages, 3.00K",
         ];
-        assert_eq!(Vec::from_iter(queues(&replica).lines()), lines);
+        assert_eq!(Vec::from_iter(queues_text(&replica).lines()), lines);
     }
 
     #[test]
@@ -251,11 +255,14 @@ mod tests {
             "snapshot_bytes": 1024, "journal_bytes": 0, "is_disk_stuck": false, "sessions": 0, "queued": 0, "dropped": 0,
         });
         let old: ReplicaStatus = serde_json::from_value(old).unwrap();
-        assert_eq!(copy(&old), "learner, has got 1.00K of a new copy, journal 0.00K");
+        assert_eq!(replica_text(&old), "learner, has got 1.00K of a new copy, journal 0.00K");
         let import = Some(ImportProgress { done: 1, total: 5 });
         let new =
             ReplicaStatus { snapshot_total_bytes: Some(4096), disk_free_bytes: Some(2048), import, ..old };
-        assert_eq!(copy(&new), "learner, has got 1.00K of a new copy of 4.00K (25 %), journal 0.00K");
-        assert_eq!(Vec::from_iter(disk_and_import(&new)), ["2.00K free", "has imported 1 of 5 messages"]);
+        assert_eq!(replica_text(&new), "learner, has got 1.00K of a new copy of 4.00K (25 %), journal 0.00K");
+        assert_eq!(
+            Vec::from_iter(disk_and_import_texts(&new)),
+            ["2.00K free", "has imported 1 of 5 messages"]
+        );
     }
 }

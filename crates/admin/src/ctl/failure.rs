@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::term::{atom, plain};
+use super::term::{atom, printable};
 
 /// The result of a command.
 pub(super) type Outcome = Result<(), Failure>;
@@ -14,13 +14,13 @@ pub(super) type Outcome = Result<(), Failure>;
 /// The reason why a command failed. The exit status is always 1.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The command has a message of its own. It is printed on stdout, as in 4.4.
+    /// The command has its own error message. It is printed on stdout, as in 4.4.
     Message(Box<FailureMessage>),
-    /// The node refused the request, and the command has no message of its own for this.
+    /// The node refused the request, and the command has no special message for that error.
     Refused(Refused),
-    /// No node uses the data directory.
+    /// No node is running in the data directory.
     NotRunning,
-    /// The node belongs to another user. The path is that of its socket.
+    /// The node belongs to another user of the host. The path is the node's control socket.
     Denied(PathBuf),
     /// The node did not answer in time.
     TimedOut,
@@ -32,14 +32,14 @@ pub(super) enum Failure {
 
 #[derive(Debug)]
 pub(super) struct FailureMessage {
-    /// One word for programs.
+    /// A one-word error code for programs.
     pub error: String,
-    /// The message of the JSON document.
+    /// The field `message` in the output with `--json`.
     pub message: String,
     /// The complete output without `--json`, including the last newline.
     pub text: String,
     pub node: Option<String>,
-    /// Another field of the JSON document.
+    /// Name and value of an additional field in the output with `--json`.
     pub details: Option<(&'static str, Value)>,
 }
 
@@ -67,12 +67,12 @@ impl Failure {
         Failure::message("not_found", "Not Found.", "Not Found.\n")
     }
 
-    /// The node's answer has another format than expected.
+    /// Returns the failure for an answer of the node that has an unexpected format.
     pub fn invalid_answer(error: impl std::fmt::Display) -> Failure {
         Failure::Broken(format!("the answer is not understood: {error}"))
     }
 
-    /// Replaces the message of an object that does not exist by 4.4's `Not Found.`
+    /// Replaces the message of a `not_found` error with the short text of EMQ X 4.4, `Not Found.`
     pub fn with_short_not_found(self) -> Failure {
         match self {
             Failure::Refused(refused) if refused.error == "not_found" => Failure::not_found(),
@@ -84,13 +84,13 @@ impl Failure {
     pub fn with_error_prefix(self, context: &str) -> Failure {
         match self {
             Failure::Refused(Refused { error, message, .. }) => {
-                Failure::message(&error, &message, format!("[error] {context}{}\n", plain(&message)))
+                Failure::message(&error, &message, format!("[error] {context}{}\n", printable(&message)))
             }
             other => other,
         }
     }
 
-    /// Prints the failure: a message on stdout, an unavailable node on stderr. With `json` it is one document on stdout.
+    /// Prints the failure: messages go to stdout, connection errors to stderr. With `json`, prints one document on stdout.
     pub fn print(self, node: &str, json: bool, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<()> {
         let node = atom(node);
         let (message, is_for_stderr) = match self {
@@ -99,7 +99,7 @@ impl Failure {
             Failure::Output(error) => return writeln!(err, "The output cannot be written: {error}"),
             Failure::Message(message) => (*message, false),
             Failure::Refused(Refused { error, message, node }) => {
-                let text = format!("Error: {}\n", plain(&message));
+                let text = format!("Error: {}\n", printable(&message));
                 (FailureMessage { error, message, text, node, details: None }, false)
             }
             Failure::NotRunning => {

@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use hyper::Method;
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, plain};
+use super::term::{atom, printable};
 use crate::api::listeners::ListenerJson;
 use crate::rest::answer::Done;
 
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "pem_cache clean node <Node>" => reload_certificates_of_node, "Clears x509 certificate cache on given node";
 };
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
     let mut text = String::new();
     for listener in &listeners {
@@ -40,7 +40,7 @@ fn list(call: &mut Call<'_>) -> Outcome {
         ] {
             let _ = writeln!(text, "  {key:<16}: {value}");
         }
-        // 4.4 does not list stopped listeners, so a running one has no such line.
+        // EMQ X 4.4 lists only running listeners and has no `running` line, so only stopped listeners get that line.
         if !listener.running {
             let _ = writeln!(text, "  {:<16}: false", "running");
         }
@@ -48,31 +48,31 @@ fn list(call: &mut Call<'_>) -> Outcome {
     call.print(&listeners, text)
 }
 
-/// Requests a change of a listener. The message of a refusal is printed alone, as in 4.4.
-fn change(call: &mut Call<'_>, identifier: &str, verb: &str) -> Result<ListenerJson, Failure> {
-    let path = format!("/api/v4/nodes/self/listeners/{}/{verb}", path_part(identifier));
+/// Requests a change of a listener. As in 4.4, an error message is printed without a prefix.
+fn change(call: &mut CommandCall<'_>, identifier: &str, verb: &str) -> Result<ListenerJson, Failure> {
+    let path = format!("/api/v4/nodes/self/listeners/{}/{verb}", percent_encode(identifier));
     call.api.send(Method::PUT, &path, None).map_err(|failure| match failure {
         Failure::Refused(Refused { error, message, .. }) => {
-            Failure::message(&error, &message, format!("{}\n", plain(&message)))
+            Failure::message(&error, &message, format!("{}\n", printable(&message)))
         }
         other => other,
     })
 }
 
-fn start(call: &mut Call<'_>) -> Outcome {
+fn start(call: &mut CommandCall<'_>) -> Outcome {
     let listener = change(call, &call.arg(0), "start")?;
     let text = format!("Start {} listener on {} successfully.\n", listener.identifier, listener.listen_on);
     call.print(&listener, text)
 }
 
-fn stop(call: &mut Call<'_>) -> Outcome {
+fn stop(call: &mut CommandCall<'_>) -> Outcome {
     let listener = change(call, &call.arg(0), "stop")?;
     let text = format!("Stop {} listener on {} successfully.\n", listener.identifier, listener.listen_on);
     call.print(&listener, text)
 }
 
 /// Stops a listener by protocol and port, `mqtt:tcp 1883`. Old scripts use this form.
-fn stop_by_address(call: &mut Call<'_>) -> Outcome {
+fn stop_by_address(call: &mut CommandCall<'_>) -> Outcome {
     let (protocol, address) = (call.arg(0), call.arg(1));
     let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
     let matches = |listener: &ListenerJson| {
@@ -88,26 +88,26 @@ fn stop_by_address(call: &mut Call<'_>) -> Outcome {
     call.print(&listener, text)
 }
 
-fn restart(call: &mut Call<'_>) -> Outcome {
+fn restart(call: &mut CommandCall<'_>) -> Outcome {
     let listener = change(call, &call.arg(0), "restart")?;
     let text = format!("Restarted {} listener successfully.\n", listener.identifier);
     call.print(&listener, text)
 }
 
-fn reload_certificates(call: &mut Call<'_>) -> Outcome {
+fn reload_certificates(call: &mut CommandCall<'_>) -> Outcome {
     clean_pem_cache(call, "/api/v4/pem-cache")
 }
 
-fn reload_certificates_of_node(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/{}/pem-cache", path_part(&call.arg(0)));
+fn reload_certificates_of_node(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/nodes/{}/pem-cache", percent_encode(&call.arg(0)));
     clean_pem_cache(call, &path)
 }
 
-fn clean_pem_cache(call: &mut Call<'_>, path: &str) -> Outcome {
+fn clean_pem_cache(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     match call.api.send::<Done>(Method::DELETE, path, None) {
         Ok(done) => call.print(&done, "PEM cache clean OK\n"),
         Err(Failure::Refused(Refused { error, message, .. })) => {
-            let text = format!("PEM cache clean FAILED\n{}\n", plain(&message));
+            let text = format!("PEM cache clean FAILED\n{}\n", printable(&message));
             Err(Failure::message(&error, &message, text))
         }
         Err(failure) => Err(failure),

@@ -9,12 +9,12 @@ use observe::traced_message::{TracedMessage, TracedStep};
 use platform::format::local_time;
 use serde_json::json;
 
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::message_trace::TracedMessages;
 
-/// Interval between two looks at the steps.
+/// Polling interval for new trace steps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -24,11 +24,11 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "message follow-client <ClientId> <Seconds>" => |call| trace(call, "clientid"), "";
 };
 
-/// Prints the steps as they happen; with `--json` all of them at the end.
-fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
+/// Prints the trace steps as they happen. With `--json` it prints all of them at the end.
+fn trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let seconds = call.args.get(1).copied().unwrap_or("60");
     let seconds: u64 = seconds.parse().map_err(|_| {
-        let message = format!("{} is no number of seconds", plain(seconds));
+        let message = format!("{} is no number of seconds", printable(seconds));
         Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
     })?;
     let body = json!({kind: call.arg(0), "seconds": seconds});
@@ -36,7 +36,7 @@ fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
     let mut printed = HashSet::new();
     loop {
         if !call.json {
-            let text = new_steps(&seen, &mut printed);
+            let text = format_new_steps(&seen, &mut printed);
             call.out.write_all(text.as_bytes())?;
             call.out.flush()?;
         }
@@ -49,8 +49,8 @@ fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
     call.print(&seen, if seen.messages.is_empty() { "No message has come.\n" } else { "" })
 }
 
-/// Formats the steps that are not in `printed`, below a line for their message, and adds them there.
-fn new_steps(seen: &TracedMessages, printed: &mut HashSet<String>) -> String {
+/// Formats the trace steps that are not yet in `printed`, under a heading for their message, and adds them to `printed`.
+fn format_new_steps(seen: &TracedMessages, printed: &mut HashSet<String>) -> String {
     let mut text = String::new();
     for TracedMessage { id, topic, publisher, qos, size, at, steps } in &seen.messages {
         let mut is_new = |step: &&TracedStep| {
@@ -61,12 +61,12 @@ fn new_steps(seen: &TracedMessages, printed: &mut HashSet<String>) -> String {
         if steps.is_empty() {
             continue;
         }
-        let (time, topic, from) = (local_time(*at), plain(topic), plain(publisher));
+        let (time, topic, from) = (local_time(*at), printable(topic), printable(publisher));
         let _ = writeln!(text, "{time}.{:03} {topic} from {from}, QoS {qos}, {size} bytes", at % 1000);
         for TracedStep { at: time, node, text: words, .. } in steps {
             let skew = seen.clock_skew_ms.get(node).copied().unwrap_or_default();
             let since = (time - skew - *at as f64).max(0.0);
-            let _ = writeln!(text, "{since:>11.3} ms {node}: {}", plain(words));
+            let _ = writeln!(text, "{since:>11.3} ms {node}: {}", printable(words));
         }
     }
     text

@@ -1,19 +1,19 @@
-//! The messages for words that are no command.
+//! Error messages for command lines that match no command.
 
 use super::command::Command;
 use super::failure::Failure;
-use super::term::plain;
+use super::term::printable;
 
-/// The failure for a first word that no command has.
-pub(super) fn unknown_topic(word: &str, commands: impl Iterator<Item = &'static Command>) -> Failure {
+/// Returns the failure for an unknown first word of a command line, with a suggestion.
+pub(super) fn unknown_first_word(word: &str, commands: impl Iterator<Item = &'static Command>) -> Failure {
     let nearest = config::nearest_word(&word.to_lowercase(), commands.map(|command| command.first_word()));
     let hint = nearest.map(|word| format!(" Did you mean `{word}`?")).unwrap_or_default();
     let text = format!("Unknown command `{word}`.{hint}\n`emqx_ctl help` lists all commands.\n");
     Failure::message("unknown_command", &format!("there is no command {word}"), text)
 }
 
-/// Says where the words leave the commands. It quotes no argument, as that may be a password.
-pub(super) fn explain(words: &[&str], commands: impl Iterator<Item = &'static Command>) -> String {
+/// Explains at which word a command line stops matching any command. Quotes no argument, because it may be a password.
+pub(super) fn explain_mismatch(words: &[&str], commands: impl Iterator<Item = &'static Command>) -> String {
     let patterns: Vec<Vec<&str>> =
         commands.map(|command| command.words.split_whitespace().collect()).collect();
     let is_argument = |word: &str| word.starts_with(['<', '[']);
@@ -38,7 +38,7 @@ pub(super) fn explain(words: &[&str], commands: impl Iterator<Item = &'static Co
         Some(_) if next.peek().is_none() => format!("`{start}` takes no further words"),
         Some(word) => match config::nearest_word(&word.to_lowercase(), next) {
             Some(meant) => {
-                format!("`{start} {}` is no command; the nearest is `{start} {meant}`", plain(word))
+                format!("`{start} {}` is no command; the nearest is `{start} {meant}`", printable(word))
             }
             None => format!("`{start}` has no such subcommand"),
         },

@@ -47,13 +47,13 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use api_client::ApiClient;
-use command::{Call, Command};
+use command::{Command, CommandCall};
 use failure::{Failure, FailureMessage, Outcome, denied_message};
 
 pub use api_client::ControlledNode;
 pub use term::atom;
 
-/// All commands by topic, in the order of the usage.
+/// All commands in groups, in the order of the usage text.
 static TOPICS: &[&[Command]] = &[
     node::COMMANDS,
     cluster::COMMANDS,
@@ -89,7 +89,7 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 
 /// Runs one command and returns the exit status.
 ///
-/// 0 is success, which includes `Ignore.` and a usage that was asked for. 1 is everything else.
+/// The status is 0 for success, which includes the output `Ignore.` and a requested usage text. Otherwise it is 1.
 pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     let json = words.pop_if(|last| *last == "--json").is_some();
@@ -97,7 +97,7 @@ pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &m
     match outcome.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => 0,
         Err(failure) => {
-            // If even this cannot be printed, the exit status remains.
+            // If the failure cannot be printed, the exit status still reports it.
             let _ = failure.print(&node.name, json, out, err);
             1
         }
@@ -115,8 +115,8 @@ pub fn running_node(node: &ControlledNode) -> Option<String> {
     Some(status.strip_prefix("Node ")?.split_once(" is ")?.0.to_owned())
 }
 
-/// A message if this user is not allowed to control the node.
-pub fn denied(node: &ControlledNode) -> Option<String> {
+/// Returns an error message if the current user is not allowed to control the node.
+pub fn permission_error(node: &ControlledNode) -> Option<String> {
     match ApiClient::new(node).get_text("/status") {
         Err(Failure::Denied(socket)) => Some(denied_message(&socket)),
         _ => None,
@@ -136,18 +136,19 @@ fn run_command(
         [] => return print_usage(None, json, out),
         [word] if is_help(word) => return print_usage(None, json, out),
         [word, topic, ..] if is_help(word) && is_topic(topic) => return print_usage(Some(topic), json, out),
-        [word, unknown, ..] if is_help(word) => return Err(misuse::unknown_topic(unknown, commands())),
+        [word, unknown, ..] if is_help(word) => return Err(misuse::unknown_first_word(unknown, commands())),
         [topic, .., "--help"] if is_topic(topic) => return print_usage(Some(topic), json, out),
         [first, ..] => first,
     };
     for command in commands() {
         if let Some(args) = command.matches(words) {
-            let mut call = Call { args, api: ApiClient::new(node), json, out, err };
+            let mut call = CommandCall { args, api: ApiClient::new(node), json, out, err };
             let outcome = (command.run)(&mut call);
             for warning in &call.api.warnings {
-                writeln!(call.err, "Warning: {}", term::plain(warning))?;
+                writeln!(call.err, "Warning: {}", term::printable(warning))?;
             }
-            // The commands about members and their disks name the missing ones in their own output.
+            // Warn about nodes that did not answer. The `cluster` and `durable` commands already list them in their own
+            // output.
             if !call.api.silent.is_empty() && !["cluster", "durable"].contains(first) {
                 let nodes: Vec<String> = call.api.silent.into_iter().collect();
                 writeln!(err, "No answer from {}: the result may be incomplete.", nodes.join(", "))?;
@@ -156,12 +157,12 @@ fn run_command(
         }
     }
     if !is_topic(first) {
-        return Err(misuse::unknown_topic(first, commands()));
+        return Err(misuse::unknown_first_word(first, commands()));
     }
     if words.len() == 1 || words.last().is_some_and(|last| is_help(last)) {
         return print_usage(Some(first), json, out);
     }
-    let message = misuse::explain(words, commands());
+    let message = misuse::explain_mismatch(words, commands());
     if !json {
         writeln!(err, "Error: {message}. Nothing was done.")?;
     }
@@ -175,7 +176,7 @@ fn print_usage(first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome 
     Ok(if json { writeln!(out, "{}", json!({"usage": rows})) } else { out.write_all(text.as_bytes()) }?)
 }
 
-/// Returns the usage of the commands with this first word, or of all: as text and as JSON.
+/// Returns the usage as text and as JSON: of the commands with the first word `first`, or with `None` of all commands.
 fn usage(first: Option<&str>) -> (String, Value) {
     let rows = commands().filter(|command| !command.description.is_empty());
     let rows: Vec<_> = rows.filter(|command| first.is_none_or(|word| word == command.first_word())).collect();

@@ -1,12 +1,12 @@
-//! Commands about modules and plugins: `modules`, `plugins`, and `telemetry`, which was one.
+//! Commands about modules and plugins: `modules`, `plugins`, and `telemetry`, which is a plugin in EMQ X 4.4.
 
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::plain;
+use super::term::printable;
 use crate::api::modules::{Module, NEXT_START};
 use crate::plugins::handle::{ModuleChange, ModuleList};
 use crate::rest::answer::Done;
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "telemetry get data" => telemetry_data, "Get the data that EMQ X 4.4 would send";
 };
 
-fn list_modules(call: &mut Call<'_>) -> Outcome {
+fn list_modules(call: &mut CommandCall<'_>) -> Outcome {
     let modules: Vec<Module> = call.api.get("/api/v4/modules")?;
     let line = |module: &Module| {
         format!("Module({}, description={}, active={})\n", module.name, module.description, module.active)
@@ -34,7 +34,7 @@ fn list_modules(call: &mut Call<'_>) -> Outcome {
     call.print(&modules, modules.iter().map(line).collect::<String>())
 }
 
-fn list_plugins(call: &mut Call<'_>) -> Outcome {
+fn list_plugins(call: &mut CommandCall<'_>) -> Outcome {
     let plugins: Vec<Module> = call.api.get("/api/v4/plugins")?;
     let line = |plugin: &Module| {
         format!("Plugin({}, description={}, active={})\n", plugin.name, plugin.description, plugin.active)
@@ -42,9 +42,9 @@ fn list_plugins(call: &mut Call<'_>) -> Outcome {
     call.print(&plugins, plugins.iter().map(line).collect::<String>())
 }
 
-fn change(call: &mut Call<'_>, list: ModuleList, change: ModuleChange) -> Outcome {
-    let path = format!("/api/v4/{}/{}/{}", list.word(), path_part(&call.arg(0)), change.word());
-    let name = plain(&call.arg(0));
+fn change(call: &mut CommandCall<'_>, list: ModuleList, change: ModuleChange) -> Outcome {
+    let path = format!("/api/v4/{}/{}/{}", list.word(), percent_encode(&call.arg(0)), change.word());
+    let name = printable(&call.arg(0));
     let (noun, done, verb) = match (list, change) {
         (ModuleList::Modules, ModuleChange::Load) => ("Module", "loaded", "Load module"),
         (ModuleList::Modules, ModuleChange::Unload) => ("Module", "unloaded", "Unload module"),
@@ -60,16 +60,20 @@ fn change(call: &mut Call<'_>, list: ModuleList, change: ModuleChange) -> Outcom
             call.print(&answer, format!("{noun} {name} {done} successfully.\n{later}"))
         }
         Err(Failure::Refused(Refused { error, message, .. })) => {
-            // 4.4 has these words. Other reasons need a sentence.
+            // These errors are printed as one word, as in EMQ X 4.4. Other errors need their full message.
             let is_word = ["already_started", "not_started", "not_found"].contains(&&*error);
-            let why = if is_word && change != ModuleChange::Reload { plain(&error) } else { plain(&message) };
+            let why = if is_word && change != ModuleChange::Reload {
+                printable(&error)
+            } else {
+                printable(&message)
+            };
             Err(Failure::message(&error, &message, format!("{verb} {name} error: {why}.\n")))
         }
         Err(failure) => Err(failure),
     }
 }
 
-fn switch_telemetry(call: &mut Call<'_>, enabled: bool) -> Outcome {
+fn switch_telemetry(call: &mut CommandCall<'_>, enabled: bool) -> Outcome {
     let body = json!({"enabled": enabled});
     match call.api.send::<Done>(Method::PUT, "/api/v4/telemetry/status", Some(body)) {
         Ok(done) => call.print(&done, "Disable telemetry successfully\n"),
@@ -80,12 +84,12 @@ fn switch_telemetry(call: &mut Call<'_>, enabled: bool) -> Outcome {
     }
 }
 
-fn telemetry_status(call: &mut Call<'_>) -> Outcome {
+fn telemetry_status(call: &mut CommandCall<'_>) -> Outcome {
     let status: Value = call.api.get("/api/v4/telemetry/status")?;
     call.print(&status, "Telemetry is disabled\n")
 }
 
-fn telemetry_data(call: &mut Call<'_>) -> Outcome {
+fn telemetry_data(call: &mut CommandCall<'_>) -> Outcome {
     let data: Value = call.api.get("/api/v4/telemetry/data")?;
     call.print(&data, format!("{data:#}\n"))
 }

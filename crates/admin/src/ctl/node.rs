@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use serde_json::json;
 
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
 use super::term::atom;
 use crate::api::nodes::Broker;
@@ -17,7 +17,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "broker metrics" => metrics, "Show broker metrics";
 };
 
-fn status(call: &mut Call<'_>) -> Outcome {
+fn status(call: &mut CommandCall<'_>) -> Outcome {
     let broker: Broker = call.api.get("/api/v4/brokers/self")?;
     let status = match broker.node_status.as_str() {
         "Running" => "started".to_owned(),
@@ -28,7 +28,7 @@ fn status(call: &mut Call<'_>) -> Outcome {
     call.print(&json!({"node": node, "node_status": node_status, "version": version}), text)
 }
 
-fn broker(call: &mut Call<'_>) -> Outcome {
+fn broker(call: &mut CommandCall<'_>) -> Outcome {
     let broker: Broker = call.api.get("/api/v4/brokers/self")?;
     let mut text = String::new();
     for (key, value) in [
@@ -42,15 +42,15 @@ fn broker(call: &mut Call<'_>) -> Outcome {
     call.print(&broker, text)
 }
 
-fn stats(call: &mut Call<'_>) -> Outcome {
+fn stats(call: &mut CommandCall<'_>) -> Outcome {
     print_metrics(call, "/api/v4/nodes/self/stats")
 }
 
-fn metrics(call: &mut Call<'_>) -> Outcome {
+fn metrics(call: &mut CommandCall<'_>) -> Outcome {
     print_metrics(call, "/api/v4/nodes/self/metrics")
 }
 
-fn print_metrics(call: &mut Call<'_>, path: &str) -> Outcome {
+fn print_metrics(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let metrics: BTreeMap<String, u64> = call.api.get(path)?;
     let text: String = metrics.iter().map(|(name, value)| format!("{name:<30}: {value}\n")).collect();
     call.print(&metrics, text)

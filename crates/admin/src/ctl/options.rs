@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::failure::Failure;
-use super::term::plain;
+use super::term::printable;
 
 /// An argument or option, and its field in the body of the request.
 pub(super) struct Parameter {
@@ -22,37 +22,38 @@ impl Parameter {
         Parameter { is_json: true, ..self }
     }
 
-    /// Returns the value if the word is this option with its value.
-    fn attached<'a>(&self, word: &'a str) -> Option<&'a str> {
+    /// Returns the value if `word` is this option with an attached value, as in `-dTEXT` or `--descr=TEXT`.
+    fn attached_value<'a>(&self, word: &'a str) -> Option<&'a str> {
         word.strip_prefix(self.short).or_else(|| word.strip_prefix(self.long)?.strip_prefix('='))
     }
 }
 
-pub(super) fn invalid(why: &str) -> Failure {
-    Failure::message("bad_parameter", why, format!("Invalid options: {}\n", plain(why)))
+pub(super) fn invalid_options(why: &str) -> Failure {
+    Failure::message("bad_parameter", why, format!("Invalid options: {}\n", printable(why)))
 }
 
-/// Returns the body of the request.
+/// Parses the arguments and options of a command into the JSON body of its request.
 pub(super) fn parse(
     words: &[&str],
     arguments: &[Parameter],
     options: &[Parameter],
 ) -> Result<Value, Failure> {
-    let invalid = |why: String| invalid(&why);
+    let invalid = |why: String| invalid_options(&why);
     let (mut words, mut arguments, mut body) = (words.iter().copied(), arguments.iter(), json!({}));
     while let Some(word) = words.next() {
-        let (parameter, text) = if let Some(option) =
-            options.iter().find(|it| [it.short, it.long].contains(&word))
-        {
-            (option, words.next().ok_or_else(|| invalid(format!("{word} needs a value")))?)
-        } else if let Some(found) = options.iter().find_map(|option| Some((option, option.attached(word)?))) {
-            found
-        } else {
-            let known = options.iter().map(|option| option.short).collect::<Vec<_>>().join(", ");
-            let unknown =
-                || invalid(format!("an unknown option or too many arguments; the options are {known}"));
-            (arguments.next().ok_or_else(unknown)?, word)
-        };
+        let (parameter, text) =
+            if let Some(option) = options.iter().find(|it| [it.short, it.long].contains(&word)) {
+                (option, words.next().ok_or_else(|| invalid(format!("{word} needs a value")))?)
+            } else if let Some(found) =
+                options.iter().find_map(|option| Some((option, option.attached_value(word)?)))
+            {
+                found
+            } else {
+                let known = options.iter().map(|option| option.short).collect::<Vec<_>>().join(", ");
+                let unknown =
+                    || invalid(format!("an unknown option or too many arguments; the options are {known}"));
+                (arguments.next().ok_or_else(unknown)?, word)
+            };
         if body.get(parameter.field).is_some() {
             return Err(invalid(format!("{} is given twice", parameter.field)));
         }

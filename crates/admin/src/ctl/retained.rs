@@ -2,10 +2,10 @@
 
 use hyper::Method;
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
-use super::term::plain;
+use super::term::printable;
 use crate::api::retained::{Deleted, RetainerInfo};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -15,18 +15,18 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "retainer clean <Topic>" => clean, "Clean retained messages by the specified topic filter";
 };
 
-fn info(call: &mut Call<'_>) -> Outcome {
+fn info(call: &mut CommandCall<'_>) -> Outcome {
     let info: RetainerInfo = call.api.get("/api/v4/retainer")?;
     call.print(&info, format!("retained/total: {}\n", info.retained))
 }
 
-fn topics(call: &mut Call<'_>) -> Outcome {
-    call.print_list("/api/v4/retainer/topics", |topic: &String| format!("{}\n", plain(topic)))
+fn topics(call: &mut CommandCall<'_>) -> Outcome {
+    call.print_list("/api/v4/retainer/topics", |topic: &String| format!("{}\n", printable(topic)))
 }
 
-fn clean(call: &mut Call<'_>) -> Outcome {
+fn clean(call: &mut CommandCall<'_>) -> Outcome {
     let path = match call.args.first() {
-        Some(filter) => format!("/api/v4/retainer/topics/{}", path_part(filter)),
+        Some(filter) => format!("/api/v4/retainer/topics/{}", percent_encode(filter)),
         None => "/api/v4/retainer".to_owned(),
     };
     let deleted: Deleted = call.api.send(Method::DELETE, &path, None)?;

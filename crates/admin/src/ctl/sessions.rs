@@ -1,4 +1,4 @@
-//! Commands about the sessions of absent clients, in the whole cluster: `sessions`.
+//! Commands about the sessions of offline clients, in the whole cluster: `sessions`.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use hyper::Method;
 use platform::format::{size, uptime};
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, FailureMessage, Outcome};
 use super::options::{self, Parameter};
-use super::term::plain;
+use super::term::printable;
 use crate::api::absent::Ended;
 use crate::api::clients::Client;
 
@@ -31,30 +31,30 @@ const OPTIONS: [Parameter; 8] = [
     Parameter::text("sort", "-s", "--sort"),
     Parameter::text("limit", "-l", "--limit"),
 ];
-/// The first options select the sessions.
+/// Number of entries at the start of `OPTIONS` that are filters.
 const FILTERS: usize = 6;
 const LISTED: &str = "50";
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let given = options::parse(&call.args, &[], &OPTIONS)?;
     let order = match given["sort"].as_str() {
         None | Some("messages") => "mqueue_len&_order=desc",
         Some("bytes") => "mqueue_bytes&_order=desc",
         Some("absence") => "disconnected_at",
-        Some(_) => return Err(options::invalid("--sort is messages, bytes or absence")),
+        Some(_) => return Err(options::invalid_options("--sort is messages, bytes or absence")),
     };
-    let limit = number("--limit", given["limit"].as_str().unwrap_or(LISTED))?;
+    let limit = parse_number("--limit", given["limit"].as_str().unwrap_or(LISTED))?;
     if limit == 0 {
-        return Err(options::invalid("--limit is at least 1"));
+        return Err(options::invalid_options("--limit is at least 1"));
     }
-    let path = format!("/api/v4/clients?{}&_sort={order}&_limit={limit}", filters(&given)?);
+    let path = format!("/api/v4/clients?{}&_sort={order}&_limit={limit}", filter_query_string(&given)?);
     let (clients, silent) = call.api.get_of_cluster::<Client>(&path)?;
     call.api.silent.extend(silent);
     let mut text = format!("{:>10} {:>9}  {:<42} CLIENT ID\n", "MESSAGES", "BYTES", "ABSENT FOR");
     for Client { clientid, disconnected_at_ms, counts, .. } in &clients {
         let away = platform::Clock::epoch().0.saturating_sub(disconnected_at_ms.unwrap_or(u64::MAX));
         let (bytes, away) = (size(counts.mqueue_bytes), uptime(Duration::from_millis(away)));
-        let _ = writeln!(text, "{:>10} {bytes:>9}  {away:<42} {}", counts.mqueue_len, plain(clientid));
+        let _ = writeln!(text, "{:>10} {bytes:>9}  {away:<42} {}", counts.mqueue_len, printable(clientid));
     }
     if clients.len() as u64 == limit {
         text += "There may be more: raise --limit. `sessions end` without --yes counts them all.\n";
@@ -62,15 +62,17 @@ fn list(call: &mut Call<'_>) -> Outcome {
     call.print(&clients, if clients.is_empty() { "No absent session matches.\n" } else { &text })
 }
 
-fn end(call: &mut Call<'_>) -> Outcome {
+fn end(call: &mut CommandCall<'_>) -> Outcome {
     let (yes, words): (Vec<&str>, Vec<&str>) = call.args.iter().partition(|word| **word == "--yes");
-    let path =
-        format!("/api/v4/sessions/end?{}", filters(&options::parse(&words, &[], &OPTIONS[..FILTERS])?)?);
+    let path = format!(
+        "/api/v4/sessions/end?{}",
+        filter_query_string(&options::parse(&words, &[], &OPTIONS[..FILTERS])?)?
+    );
     let ended: Ended = call.api.send(Method::POST, &path, Some(json!({"dry_run": yes.is_empty()})))?;
     let Ended { dry_run, sessions, messages, bytes, examples, unfinished } = &ended;
     let verb = if *dry_run { "Nothing has been changed. --yes would delete" } else { "Deleted" };
     let mut text = format!("{verb} {sessions} sessions with {messages} queued messages ({})\n", size(*bytes));
-    examples.iter().for_each(|id| _ = writeln!(text, "  {}", plain(id)));
+    examples.iter().for_each(|id| _ = writeln!(text, "  {}", printable(id)));
     if *sessions > examples.len() as u64 {
         let _ = writeln!(text, "  and {} more", sessions - examples.len() as u64);
     }
@@ -80,19 +82,19 @@ fn end(call: &mut Call<'_>) -> Outcome {
     let message = format!("Sessions may be left: {} did not answer or had no quorum.", unfinished.join(", "));
     Err(Failure::Message(Box::new(FailureMessage {
         error: "unfinished".into(),
-        text: format!("{text}{}\n", plain(&message)),
+        text: format!("{text}{}\n", printable(&message)),
         message,
         node: None,
         details: Some(("ended", json!(ended))),
     })))
 }
 
-/// The filters of the API.
-fn filters(given: &Value) -> Result<String, Failure> {
+/// Converts the filter options into the query string for the API.
+fn filter_query_string(given: &Value) -> Result<String, Failure> {
     let mut query = "conn_state=disconnected".to_owned();
     for (option, value) in given.as_object().into_iter().flatten() {
         let text = value.as_str().unwrap_or_default();
-        let invalid = |why: String| options::invalid(&format!("--{option}: {why}"));
+        let invalid = |why: String| options::invalid_options(&format!("--{option}: {why}"));
         let (name, value) = match option.as_str() {
             // An unset variable of a script must not select all sessions.
             _ if text.is_empty() => return Err(invalid("the value is empty".into())),
@@ -103,10 +105,10 @@ fn filters(given: &Value) -> Result<String, Failure> {
                     now.saturating_sub(duration(text).map_err(invalid)?.as_secs()).to_string(),
                 )
             }
-            "messages" => ("_gte_mqueue_len", number("--messages", text)?.to_string()),
+            "messages" => ("_gte_mqueue_len", parse_number("--messages", text)?.to_string()),
             "bytes" => ("_gte_mqueue_bytes", byte_size(text).map_err(invalid)?.to_string()),
-            "clientid" => ("_like_clientid", path_part(text)),
-            "username" | "zone" => (option.as_str(), path_part(text)),
+            "clientid" => ("_like_clientid", percent_encode(text)),
+            "username" | "zone" => (option.as_str(), percent_encode(text)),
             _ => continue,
         };
         let _ = write!(query, "&{name}={value}");
@@ -114,6 +116,6 @@ fn filters(given: &Value) -> Result<String, Failure> {
     Ok(query)
 }
 
-fn number(option: &str, text: &str) -> Result<u64, Failure> {
-    text.parse().map_err(|_| options::invalid(&format!("{option} needs a number")))
+fn parse_number(option: &str, text: &str) -> Result<u64, Failure> {
+    text.parse().map_err(|_| options::invalid_options(&format!("{option} needs a number")))
 }

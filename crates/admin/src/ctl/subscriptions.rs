@@ -6,11 +6,11 @@
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
+use super::api_client::percent_encode;
 use super::clients::client_id;
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::subscriptions::{Route, Subscription};
 use crate::rest::answer::Done;
 
@@ -25,28 +25,28 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "topics show <Topic>" => routes, "Show a topic";
 };
 
-fn routes(call: &mut Call<'_>) -> Outcome {
+fn routes(call: &mut CommandCall<'_>) -> Outcome {
     let path = match call.args.first() {
         // The API has no path for the empty topic, and no route has it.
         Some(&"") => return call.print(&json!([]), ""),
-        Some(topic) => format!("/api/v4/routes/{}", path_part(topic)),
+        Some(topic) => format!("/api/v4/routes/{}", percent_encode(topic)),
         None => "/api/v4/routes".to_owned(),
     };
-    call.print_list(&path, |route: &Route| format!("{} -> {}\n", plain(&route.topic), route.node))
+    call.print_list(&path, |route: &Route| format!("{} -> {}\n", printable(&route.topic), route.node))
 }
 
 fn subscription_line(subscription: &Subscription) -> String {
-    // As in 4.4 the line has no group. `--json` has.
+    // As in 4.4, the line does not show the shared group. The output with `--json` does.
     let (_, filter) = subscription.group_and_filter();
-    format!("{} -> {}\n", plain(&subscription.clientid), plain(filter))
+    format!("{} -> {}\n", printable(&subscription.clientid), printable(filter))
 }
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     call.print_list("/api/v4/nodes/self/subscriptions", subscription_line)
 }
 
-fn show(call: &mut Call<'_>) -> Outcome {
-    let path = format!("/api/v4/nodes/self/subscriptions/{}", path_part(&client_id(call)?));
+fn show(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/nodes/self/subscriptions/{}", percent_encode(&client_id(call)?));
     let found: Vec<Subscription> = call.api.get(&path)?;
     if found.is_empty() {
         return Err(Failure::not_found());
@@ -54,7 +54,7 @@ fn show(call: &mut Call<'_>) -> Outcome {
     call.print(&found, found.iter().map(subscription_line).collect::<String>())
 }
 
-fn add(call: &mut Call<'_>) -> Outcome {
+fn add(call: &mut CommandCall<'_>) -> Outcome {
     let qos = match call.arg(2).parse::<u8>() {
         Ok(qos) if qos <= 2 => qos,
         _ => return Err(Failure::message("bad_qos", "QoS should be 0, 1, 2", "QoS should be 0, 1, 2\n")),
@@ -63,15 +63,15 @@ fn add(call: &mut Call<'_>) -> Outcome {
     change(call, "/api/v4/mqtt/subscribe", body)
 }
 
-fn delete(call: &mut Call<'_>) -> Outcome {
+fn delete(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"clientid": call.arg(0), "topic": call.arg(1)});
     change(call, "/api/v4/mqtt/unsubscribe", body)
 }
 
-fn change(call: &mut Call<'_>, path: &str, body: Value) -> Outcome {
+fn change(call: &mut CommandCall<'_>, path: &str, body: Value) -> Outcome {
     match call.api.send::<Done>(Method::POST, path, Some(body)) {
         Ok(done) => call.print(&done, "ok\n"),
-        // Without a newline, as in 4.4.
+        // The message has no final newline, as in 4.4.
         Err(Failure::Refused(refused)) if refused.error == "not_found" => {
             Err(Failure::message("not_found", "Channel not found!", "Error: Channel not found!"))
         }

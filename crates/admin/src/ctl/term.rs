@@ -1,32 +1,36 @@
-//! Erlang terms in the texts of 4.4.
+//! Formats values as Erlang terms, as they appear in the output of EMQ X 4.4.
 
 use node::status::ClusterStatus;
 use serde_json::Value;
 
-/// Formats a name as an atom: in single quotes, unless it begins with a–z and has only letters, digits, `_` and `@`.
+/// Formats a name as an Erlang atom: quoted, unless it begins with a–z and has only letters, digits, `_` and `@`.
 pub fn atom(name: &str) -> String {
     let bare = name.starts_with(|first: char| first.is_ascii_lowercase())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'@');
     if bare {
         return name.to_owned();
     }
-    format!("'{}'", plain(name).replace('\'', "\\'"))
+    format!("'{}'", printable(name).replace('\'', "\\'"))
 }
 
-/// Formats a text as a binary.
-pub(crate) fn binary(text: &str) -> String {
-    if text.is_empty() { "<<>>".to_owned() } else { format!("<<\"{}\">>", plain(text).replace('"', "\\\"")) }
+/// Formats a text as an Erlang binary: `<<"text">>`.
+pub(crate) fn erlang_binary(text: &str) -> String {
+    if text.is_empty() {
+        "<<>>".to_owned()
+    } else {
+        format!("<<\"{}\">>", printable(text).replace('"', "\\\""))
+    }
 }
 
 /// Formats JSON as the term that Erlang decodes it to.
 pub(crate) fn json_term(value: &Value) -> String {
     match value {
-        Value::String(text) => binary(text),
+        Value::String(text) => erlang_binary(text),
         Value::Array(items) => format!("[{}]", items.iter().map(json_term).collect::<Vec<_>>().join(",")),
         Value::Object(pairs) => {
             let mut pairs: Vec<_> = pairs
                 .iter()
-                .map(|(name, value)| format!("{} => {}", binary(name), json_term(value)))
+                .map(|(name, value)| format!("{} => {}", erlang_binary(name), json_term(value)))
                 .collect();
             pairs.sort_unstable();
             format!("#{{{}}}", pairs.join(","))
@@ -35,8 +39,8 @@ pub(crate) fn json_term(value: &Value) -> String {
     }
 }
 
-/// Formats a list of atoms.
-pub(super) fn atoms(names: &[String]) -> String {
+/// Formats names as an Erlang list of atoms.
+pub(super) fn atom_list(names: &[String]) -> String {
     let names: Vec<String> = names.iter().map(|name| atom(name)).collect();
     format!("[{}]", names.join(","))
 }
@@ -46,7 +50,7 @@ pub(super) fn cluster_status(status: &ClusterStatus) -> String {
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();
         names.sort_unstable();
-        atoms(&names)
+        atom_list(&names)
     };
     let running = sorted(&status.running_nodes);
     match status.stopped_nodes.as_slice() {
@@ -60,7 +64,7 @@ pub(super) fn cluster_status(status: &ClusterStatus) -> String {
 
 /// Escapes control characters in texts that clients choose, such as client ids and topics. Otherwise they could move the
 /// cursor of a terminal or imitate another line.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     if !text.chars().any(|c| c.is_control() || c == '\\') {
         return text.to_owned();
     }

@@ -4,15 +4,15 @@ use hyper::Method;
 use platform::format::rfc3339;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, plain};
+use super::term::{atom, printable};
 use crate::api::cluster_traces::ClusterTraceJson;
 use crate::api::traces::TraceJson;
 use crate::rest::answer::Done;
 
-/// Duration of a trace on all nodes without an argument for it, in seconds.
+/// Default duration of a cluster-wide trace, in seconds.
 const SECONDS_DEFAULT: u64 = 900;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -26,40 +26,40 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "trace start ip_address <IP> <File>" => |call| start(call, "ip_address"), "Traces for a client ip on local node; a level may follow";
     "trace start ip_address <IP> <File> <Level>" => |call| start(call, "ip_address"), "";
     "trace stop  ip_address <IP>" => |call| stop(call, "ip_address"), "Stop tracing for a client ip on local node";
-    "traces list" => list_all, "List all cluster traces started";
-    "traces start <Name> client <ClientId>" => |call| start_all(call, "clientid"), "Traces for a client in cluster; seconds may follow (900)";
-    "traces start <Name> client <ClientId> <Seconds>" => |call| start_all(call, "clientid"), "";
-    "traces start <Name> topic <Topic>" => |call| start_all(call, "topic"), "Traces for a topic in cluster; seconds may follow (900)";
-    "traces start <Name> topic <Topic> <Seconds>" => |call| start_all(call, "topic"), "";
-    "traces start <Name> ip_address <IP>" => |call| start_all(call, "ip_address"), "Traces for a client IP in cluster; seconds may follow (900)";
-    "traces start <Name> ip_address <IP> <Seconds>" => |call| start_all(call, "ip_address"), "";
-    "traces stop <Name>" => |call| end_all(call, Method::PUT, "/stop", "Stop"), "Stop trace in cluster";
-    "traces delete <Name>" => |call| end_all(call, Method::DELETE, "", "Del"), "Delete trace in cluster";
+    "traces list" => list_cluster_traces, "List all cluster traces started";
+    "traces start <Name> client <ClientId>" => |call| start_cluster_trace(call, "clientid"), "Traces for a client in cluster; seconds may follow (900)";
+    "traces start <Name> client <ClientId> <Seconds>" => |call| start_cluster_trace(call, "clientid"), "";
+    "traces start <Name> topic <Topic>" => |call| start_cluster_trace(call, "topic"), "Traces for a topic in cluster; seconds may follow (900)";
+    "traces start <Name> topic <Topic> <Seconds>" => |call| start_cluster_trace(call, "topic"), "";
+    "traces start <Name> ip_address <IP>" => |call| start_cluster_trace(call, "ip_address"), "Traces for a client IP in cluster; seconds may follow (900)";
+    "traces start <Name> ip_address <IP> <Seconds>" => |call| start_cluster_trace(call, "ip_address"), "";
+    "traces stop <Name>" => |call| end_cluster_trace(call, Method::PUT, "/stop", "Stop"), "Stop trace in cluster";
+    "traces delete <Name>" => |call| end_cluster_trace(call, Method::DELETE, "", "Del"), "Delete trace in cluster";
 };
 
-fn list(call: &mut Call<'_>) -> Outcome {
+fn list(call: &mut CommandCall<'_>) -> Outcome {
     let traces: Vec<TraceJson> = call.api.get("/api/v4/log/traces")?;
     let line = |trace: &TraceJson| {
-        let (name, file) = (plain(&trace.name), plain(&trace.file));
+        let (name, file) = (printable(&trace.name), printable(&trace.file));
         format!("Trace({}={name}, level={}, destination=\"{file}\")\n", trace.kind, trace.level)
     };
     call.print(&traces, traces.iter().map(line).collect::<String>())
 }
 
-fn start(call: &mut Call<'_>, kind: &str) -> Outcome {
+fn start(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let (name, file) = (call.arg(0), call.arg(1));
     let level = call.args.get(2).unwrap_or(&"all").to_owned();
     let body = json!({"type": kind, "name": name, "file": file, "level": level});
     let trace: TraceJson = call
         .api
         .send(Method::POST, "/api/v4/log/traces", Some(body))
-        .map_err(|failure| failure.with_error_prefix(&format!("trace {kind} {}: ", plain(&name))))?;
-    call.print(&trace, format!("trace {} {} successfully\n", trace.kind, plain(&name)))
+        .map_err(|failure| failure.with_error_prefix(&format!("trace {kind} {}: ", printable(&name))))?;
+    call.print(&trace, format!("trace {} {} successfully\n", trace.kind, printable(&name)))
 }
 
-fn stop(call: &mut Call<'_>, kind: &str) -> Outcome {
-    let path = format!("/api/v4/log/traces/{kind}/{}", path_part(&call.arg(0)));
-    let name = plain(&call.arg(0));
+fn stop(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
+    let path = format!("/api/v4/log/traces/{kind}/{}", percent_encode(&call.arg(0)));
+    let name = printable(&call.arg(0));
     let done: Done = call
         .api
         .send(Method::DELETE, &path, None)
@@ -67,10 +67,10 @@ fn stop(call: &mut Call<'_>, kind: &str) -> Outcome {
     call.print(&done, format!("stop tracing {kind} {name} successfully\n"))
 }
 
-fn list_all(call: &mut Call<'_>) -> Outcome {
+fn list_cluster_traces(call: &mut CommandCall<'_>) -> Outcome {
     let traces: Vec<ClusterTraceJson> = call.api.get("/api/v4/trace")?;
     let line = |trace: &ClusterTraceJson| {
-        let subject = trace.subject.get(&trace.kind).map(|subject| plain(subject)).unwrap_or_default();
+        let subject = trace.subject.get(&trace.kind).map(|subject| printable(subject)).unwrap_or_default();
         let sizes: Vec<_> =
             trace.log_size.iter().map(|(node, size)| format!("{} => {size}", atom(node))).collect();
         let ClusterTraceJson { name, kind, status, .. } = trace;
@@ -82,7 +82,7 @@ fn list_all(call: &mut Call<'_>) -> Outcome {
     call.print(&traces, traces.iter().map(line).collect::<String>())
 }
 
-fn start_all(call: &mut Call<'_>, kind: &str) -> Outcome {
+fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let (name, subject) = (call.arg(0), call.arg(1));
     let seconds = match call.args.get(2) {
         None => SECONDS_DEFAULT,
@@ -90,35 +90,34 @@ fn start_all(call: &mut Call<'_>, kind: &str) -> Outcome {
             text.parse().ok().filter(|seconds| (1..=u64::from(u32::MAX)).contains(seconds)).ok_or_else(
                 || {
                     let message = format!("{text} is no number of seconds");
-                    Failure::message("bad_parameter", &message, format!("[error] {}\n", plain(&message)))
+                    Failure::message("bad_parameter", &message, format!("[error] {}\n", printable(&message)))
                 },
             )?
         }
     };
     let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + seconds);
     let body = json!({"name": name, "type": kind, kind: subject, "end_at": end_at});
-    let (name, subject) = (plain(&name), plain(&subject));
-    let done: Done = call
-        .api
-        .send(Method::POST, "/api/v4/trace", Some(body))
-        .map_err(|failure| explain(failure, &format!("Cluster_trace {name} {kind}={subject} "), &name))?;
+    let (name, subject) = (printable(&name), printable(&subject));
+    let done: Done = call.api.send(Method::POST, "/api/v4/trace", Some(body)).map_err(|failure| {
+        format_trace_failure(failure, &format!("Cluster_trace {name} {kind}={subject} "), &name)
+    })?;
     call.print(&done, format!("Cluster_trace {kind} {subject} {name} successfully\n"))
 }
 
-/// Stops or deletes a trace.
-fn end_all(call: &mut Call<'_>, method: Method, operation: &str, verb: &str) -> Outcome {
+/// Stops or deletes a cluster-wide trace.
+fn end_cluster_trace(call: &mut CommandCall<'_>, method: Method, operation: &str, verb: &str) -> Outcome {
     let name = call.arg(0);
-    let path = format!("/api/v4/trace/{}{operation}", path_part(&name));
-    let name = plain(&name);
+    let path = format!("/api/v4/trace/{}{operation}", percent_encode(&name));
+    let name = printable(&name);
     let done: Value = call
         .api
         .send(method, &path, None)
-        .map_err(|failure| explain(failure, &format!("{verb} cluster_trace {name}: "), &name))?;
+        .map_err(|failure| format_trace_failure(failure, &format!("{verb} cluster_trace {name}: "), &name))?;
     call.print(&done, format!("{verb} cluster_trace {name} successfully\n"))
 }
 
-/// Formats a refusal as 4.4 does: known ones are Erlang terms.
-fn explain(failure: Failure, context: &str, name: &str) -> Failure {
+/// Formats an API error as EMQ X 4.4 does: known errors become Erlang terms.
+fn format_trace_failure(failure: Failure, context: &str, name: &str) -> Failure {
     let Failure::Refused(Refused { error, message, .. }) = failure else { return failure };
     let term = match &*error {
         "NOT_FOUND" => "not_found".to_owned(),
@@ -127,7 +126,7 @@ fn explain(failure: Failure, context: &str, name: &str) -> Failure {
             let other = message.strip_suffix("Duplication Condition").unwrap_or_default();
             format!("{{duplicate_condition,<<\"{other}\">>}}")
         }
-        _ => plain(&message),
+        _ => printable(&message),
     };
     Failure::message(&error, &message, format!("[error] {context}{term}\n"))
 }

@@ -10,10 +10,10 @@ use emqx4::Data;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
-use super::command::{Call, Command, command_table};
+use super::api_client::percent_encode;
+use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::plain;
+use super::term::printable;
 use crate::api::acl::AclRule;
 use crate::api::users::UserJson;
 use crate::rest::answer::Done;
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
     "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
     "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
-    "users scram <Username> <NewPassword>" => scram, "Change a password, and allow authentication by SCRAM";
+    "users scram <Username> <NewPassword>" => set_scram_password, "Change a password, and allow authentication by SCRAM";
     "users import <File>" => import, "Import users and acls of an export of EMQ X 4.4";
     "user list" => |call| list(call, USERNAMES), "List username auth rules";
     "user add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
@@ -40,36 +40,41 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "clientid del <ClientId>" => |call| delete(call, CLIENT_IDS), "";
 };
 
-fn list(call: &mut Call<'_>, path: &str) -> Outcome {
+fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     call.print_list(path, |user: &UserJson| {
         let name = user.username.as_ref().or(user.clientid.as_ref());
-        format!("{}\n", plain(name.map_or("", String::as_str)))
+        format!("{}\n", printable(name.map_or("", String::as_str)))
     })
 }
 
-fn add(call: &mut Call<'_>, path: &str) -> Outcome {
+fn add(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let body = json!({"username": call.arg(0), "password": call.arg(1)});
-    change(call, Method::POST, path, Some(body))
+    send_access_change(call, Method::POST, path, Some(body))
 }
 
-fn update(call: &mut Call<'_>, path: &str) -> Outcome {
-    let path = format!("{path}/{}", path_part(&call.arg(0)));
+fn update(call: &mut CommandCall<'_>, path: &str) -> Outcome {
+    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
     let body = json!({"password": call.arg(1)});
-    change(call, Method::PUT, &path, Some(body))
+    send_access_change(call, Method::PUT, &path, Some(body))
 }
 
-fn scram(call: &mut Call<'_>) -> Outcome {
-    let path = format!("{USERNAMES}/{}", path_part(&call.arg(0)));
-    change(call, Method::PUT, &path, Some(json!({"password": call.arg(1), "scram": true})))
+fn set_scram_password(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("{USERNAMES}/{}", percent_encode(&call.arg(0)));
+    send_access_change(call, Method::PUT, &path, Some(json!({"password": call.arg(1), "scram": true})))
 }
 
-fn delete(call: &mut Call<'_>, path: &str) -> Outcome {
-    let path = format!("{path}/{}", path_part(&call.arg(0)));
-    change(call, Method::DELETE, &path, None)
+fn delete(call: &mut CommandCall<'_>, path: &str) -> Outcome {
+    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
+    send_access_change(call, Method::DELETE, &path, None)
 }
 
 /// Requests a change of users, ACL rules or bans. Refusals get the texts of 4.4.
-pub(super) fn change(call: &mut Call<'_>, method: Method, path: &str, body: Option<Value>) -> Outcome {
+pub(super) fn send_access_change(
+    call: &mut CommandCall<'_>,
+    method: Method,
+    path: &str,
+    body: Option<Value>,
+) -> Outcome {
     match call.api.send::<Done>(method, path, body) {
         Ok(done) => call.print(&done, "ok\n"),
         Err(Failure::Refused(refused)) if ["existed", "noexisted"].contains(&refused.error.as_str()) => {
@@ -81,7 +86,7 @@ pub(super) fn change(call: &mut Call<'_>, method: Method, path: &str, body: Opti
 }
 
 /// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
-fn import(call: &mut Call<'_>) -> Outcome {
+fn import(call: &mut CommandCall<'_>) -> Outcome {
     let file = call.arg(0);
     let error = |reason: String| {
         Failure::message("bad_file", &reason, format!("Error: {file} cannot be imported: {reason}\n"))
@@ -102,7 +107,8 @@ fn import(call: &mut Call<'_>) -> Outcome {
             Err(failure) => return Err(failure),
         }
     }
-    // The newest rule decides: in 4.4 by its time, here by the order of creation.
+    // The newest ACL rule decides. This node goes by the order of creation, so add the rules in the order of their 4.4
+    // times.
     let mut rules: Vec<_> = data.acl.iter().collect();
     rules.sort_by_key(|(_, rule)| rule.created_at);
     for ((kind, name, ..), rule) in &rules {

@@ -2,13 +2,13 @@
 
 use serde_json::{Map, Value};
 
-use super::command::{Call, Command, command_table};
+use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
 use crate::api::nodes::Vm;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "vm" => all, "";
-    "vm all" => all, "Show info of Erlang VM";
+    "vm" => print_all_groups, "";
+    "vm all" => print_all_groups, "Show info of Erlang VM";
     "vm load" => |call| print_group(call, "cpu", |vm| vm.load), "Show load of Erlang VM";
     "vm memory" => |call| print_group(call, "memory", |vm| vm.memory), "Show memory of Erlang VM";
     "vm process" => |call| print_group(call, "process", |vm| vm.process), "Show process of Erlang VM";
@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "vm ports" => |call| print_group(call, "ports", |vm| vm.ports), "Show Ports of Erlang VM";
 };
 
-fn all(call: &mut Call<'_>) -> Outcome {
+fn print_all_groups(call: &mut CommandCall<'_>) -> Outcome {
     let vm: Vm = call.api.get("/api/v4/vm")?;
     let text = [
         group_text("cpu", &vm.load),
@@ -28,7 +28,7 @@ fn all(call: &mut Call<'_>) -> Outcome {
     call.print(&vm, text.concat())
 }
 
-fn print_group(call: &mut Call<'_>, prefix: &str, group: fn(Vm) -> Map<String, Value>) -> Outcome {
+fn print_group(call: &mut CommandCall<'_>, prefix: &str, group: fn(Vm) -> Map<String, Value>) -> Outcome {
     let metrics = group(call.api.get("/api/v4/vm")?);
     call.print(&metrics, group_text(prefix, &metrics))
 }

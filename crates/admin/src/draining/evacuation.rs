@@ -1,9 +1,9 @@
-//! The machine of an evacuation: it turns the load of this node into orders for this node.
+//! The state machine of an evacuation: it turns the load of this node into instructions for this node.
 
 use std::time::Instant;
 
 use super::options::EvacuationOptions;
-use super::progress::{Load, Order};
+use super::progress::{DonorInstructions, Load};
 use super::stages::{Stage, Stages};
 
 const STATES: [&str; 5] =
@@ -29,17 +29,18 @@ impl Evacuation {
         self.stages.advance(left, now);
     }
 
-    /// Takes the nodes that accept sessions now.
-    pub fn set_available(&mut self, mut nodes: Vec<String>) {
+    /// Sets the nodes that currently accept sessions. Only nodes that `migrate_to` allows are kept.
+    pub fn set_recipients(&mut self, mut nodes: Vec<String>) {
         let named = &self.options.migrate_to;
         nodes.retain(|node| named.is_empty() || named.contains(node));
         nodes.sort_unstable();
         self.recipients = nodes;
     }
 
-    /// Both evictions go on after their stages, since a slow login may complete and a recipient may appear.
-    pub fn order(&self, now: Instant) -> Order {
-        let mut order = self.stages.order(STATES, now);
+    /// Returns the current instructions. Evictions continue after their stage: a slow login may finish, or a recipient
+    /// appear.
+    pub fn donor_instructions(&self, now: Instant) -> DonorInstructions {
+        let mut order = self.stages.base_instructions(STATES, now);
         order.server_reference.clone_from(&self.options.redirect_to);
         order.keep_connections = (self.stages.stage() >= Stage::Connections).then_some(0);
         order.keep_absent = (self.stages.stage() >= Stage::Sessions).then_some(0);

@@ -18,7 +18,8 @@ impl EvacuationFile {
         EvacuationFile(data_dir.join(".evacuation"))
     }
 
-    /// `None` if there is no file. An unreadable file still says that the node is evacuated, and must not prevent its start.
+    /// Reads the options; `None` if there is no file. An unreadable file gives default options, so that the node still
+    /// starts.
     pub fn read(&self) -> Option<EvacuationOptions> {
         self.0.exists().then(|| {
             self.options().unwrap_or_else(|| {

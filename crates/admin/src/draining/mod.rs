@@ -1,7 +1,7 @@
 //! Evacuation and rebalancing (ADR 0046). A *donor* is a node that gives clients away, and a *recipient* takes them.
 //!
-//! `stages`, `evacuation`, `rebalance` and `pacing` decide, and get the time as an input. `donor` acts on this node, and
-//! `api/coordinator.rs` drives a rebalance.
+//! `stages`, `evacuation`, `rebalance` and `pacing` make the decisions, and get the time as an input. `donor` acts on this
+//! node, and `api/coordinator.rs` drives a rebalance.
 
 pub mod donor;
 mod evacuation;

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// The reference is a part of each refusal, so it has to stay small.
+/// Maximum length of the MQTT Server Reference, in bytes. It is sent to each refused client, so it has to stay small.
 const REFERENCE_BYTES_MAX: usize = 1024;
 
 /// The options that both processes have.
@@ -65,16 +65,16 @@ impl Default for RebalanceOptions {
     }
 }
 
-pub type Fields = Map<String, Value>;
+pub type OptionFields = Map<String, Value>;
 
-/// The error is the cause, without the name of the field.
-type Parsed<T> = Result<T, String>;
+/// The result of parsing one option. The error text does not include the name of the option.
+type ParseResult<T> = Result<T, String>;
 
 /// Options that are read field by field, so that an error names its field.
 pub trait Options: Default {
-    fn set(&mut self, name: &str, value: &Value) -> Parsed<()>;
+    fn set(&mut self, name: &str, value: &Value) -> ParseResult<()>;
 
-    fn parse(fields: &Fields) -> Result<Self, String> {
+    fn parse(fields: &OptionFields) -> Result<Self, String> {
         let mut options = Self::default();
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
             options.set(name, value).map_err(|why| format!("invalid {name}: {why}"))?;
@@ -84,9 +84,9 @@ pub trait Options: Default {
 }
 
 impl Options for EvacuationOptions {
-    fn set(&mut self, name: &str, value: &Value) -> Parsed<()> {
+    fn set(&mut self, name: &str, value: &Value) -> ParseResult<()> {
         match name {
-            "redirect_to" => self.redirect_to = reference(value)?,
+            "redirect_to" => self.redirect_to = parse_server_reference(value)?,
             "migrate_to" => self.migrate_to = node_names(value)?,
             _ => {
                 let field = self.timing.field(name).ok_or("an evacuation has no such option")?;
@@ -98,13 +98,13 @@ impl Options for EvacuationOptions {
 }
 
 impl Options for RebalanceOptions {
-    fn set(&mut self, name: &str, value: &Value) -> Parsed<()> {
+    fn set(&mut self, name: &str, value: &Value) -> ParseResult<()> {
         match name {
             "nodes" => self.nodes = node_names(value)?,
             "abs_conn_threshold" => self.abs_conn_threshold = whole_number(value)?,
-            "rel_conn_threshold" => self.rel_conn_threshold = factor(value)?,
+            "rel_conn_threshold" => self.rel_conn_threshold = parse_factor(value)?,
             "abs_sess_threshold" => self.abs_sess_threshold = whole_number(value)?,
-            "rel_sess_threshold" => self.rel_sess_threshold = factor(value)?,
+            "rel_sess_threshold" => self.rel_sess_threshold = parse_factor(value)?,
             _ => {
                 let field = self.timing.field(name).ok_or("a rebalance has no such option")?;
                 *field = whole_number(value)?;
@@ -130,7 +130,7 @@ fn number(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())
 }
 
-fn whole_number(value: &Value) -> Parsed<u32> {
+fn whole_number(value: &Value) -> ParseResult<u32> {
     match number(value) {
         Some(number) if number > f64::from(u32::MAX) => Err(format!("it must be at most {}", u32::MAX)),
         Some(number) if number >= 1.0 && number.fract() == 0.0 => Ok(number as u32),
@@ -138,12 +138,12 @@ fn whole_number(value: &Value) -> Parsed<u32> {
     }
 }
 
-fn factor(value: &Value) -> Parsed<f64> {
+fn parse_factor(value: &Value) -> ParseResult<f64> {
     let factor = number(value).filter(|factor| factor.is_finite() && *factor > 1.0);
     factor.ok_or_else(|| "it must be a number above 1, such as 1.1".into())
 }
 
-fn reference(value: &Value) -> Parsed<Option<String>> {
+fn parse_server_reference(value: &Value) -> ParseResult<Option<String>> {
     let is_valid = |text: &&str| {
         text.len() <= REFERENCE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
     };
@@ -155,8 +155,8 @@ fn reference(value: &Value) -> Parsed<Option<String>> {
     Ok((!text.is_empty()).then(|| text.to_owned()))
 }
 
-/// Reads a list, or a text with spaces or commas. An empty text is an error, because it often is a variable that was not set.
-fn node_names(value: &Value) -> Parsed<Vec<String>> {
+/// Parses node names from a list, or from a text with spaces or commas. An empty text, often an unset variable, is an error.
+fn node_names(value: &Value) -> ParseResult<Vec<String>> {
     let mut names: Vec<String> = match value {
         Value::String(text) => text.replace(',', " ").split_whitespace().map(str::to_owned).collect(),
         list => serde_json::from_value(list.clone()).map_err(|_| "it must be a list of node names")?,

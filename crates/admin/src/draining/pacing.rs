@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-/// The longest delay that a batch makes up for, so that a busy node keeps the rate.
+/// Maximum delay that one batch catches up on. Catching up lets a busy node keep the eviction rate.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
-/// Failures in a row after which sessions count as stuck. The pauses between them add up to 3.5 s.
+/// Number of consecutive failures after which sessions count as stuck. The pauses between them add up to 3.5 s.
 const ATTEMPTS: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// A token bucket. It spreads a rate over the second, because one batch a second would delay the messages of other clients.
+/// A token bucket that spreads evictions evenly. One large batch per second would delay the messages of other clients.
 pub struct Pacer {
-    /// The fraction that the last batch has left.
+    /// The fraction of a token that is left over from the last batch.
     credit: f64,
     at: Instant,
 }
@@ -21,15 +21,15 @@ impl Pacer {
         Pacer { credit: 0.0, at: now }
     }
 
-    /// Returns the size of the batch that is due at `rate` a second.
-    pub fn batch(&mut self, rate: u32, now: Instant) -> u64 {
+    /// Returns the number of evictions that are due now, at `rate` per second.
+    pub fn take_due_count(&mut self, rate: u32, now: Instant) -> u64 {
         let due = self.credit + (now - self.at).min(CATCH_UP_MAX).as_secs_f64() * f64::from(rate);
         (self.credit, self.at) = (due.fract(), now);
         due as u64
     }
 }
 
-/// The attempts in a row that have moved no session.
+/// Exponential back-off after consecutive attempts that have moved no session.
 #[derive(Default)]
 pub struct Backoff {
     failures: u32,
@@ -45,7 +45,7 @@ impl Backoff {
         self.failures >= ATTEMPTS
     }
 
-    pub fn fail(&mut self, now: Instant) {
+    pub fn record_failure(&mut self, now: Instant) {
         self.until = Some(now + PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.failures)).min(PAUSE_MAX));
         self.failures = self.failures.saturating_add(1);
     }

@@ -1,15 +1,16 @@
-//! The progress of a process and the orders for its donors. Nodes exchange them as JSON, and the REST API shows the progress.
+//! The progress of an evacuation or rebalance, and the instructions for its donors. Nodes exchange both as JSON, and the
+//! REST API shows the progress.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The clients and sessions of a node.
+/// The numbers of clients and sessions of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
     pub connections: u64,
-    /// Sessions without a client that only this node has.
+    /// Number of sessions of offline clients that only this node has.
     pub absent: u64,
-    /// The node has tried to move these sessions for some seconds, and none has moved.
+    /// True if the node has tried to move its offline sessions for some seconds, and none has moved.
     pub is_stuck: bool,
 }
 
@@ -19,17 +20,17 @@ impl Load {
     }
 }
 
-/// The work of a donor. It names the counts to keep and not those to give away, so a repeated order does no harm.
+/// Instructions for a donor node. They name the counts to keep, not the counts to give away, so they are idempotent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Order {
+pub struct DonorInstructions {
     pub refuses_clients: bool,
     pub server_reference: Option<String>,
-    /// Seconds for which the will of an evicted client waits for its return.
+    /// Seconds for which the will of an evicted client is held back, so that the client can reconnect.
     pub will_grace: u32,
-    /// `None` keeps all.
+    /// Number of connections that the donor keeps; `None` keeps all.
     pub keep_connections: Option<u64>,
     pub keep_absent: Option<u64>,
-    /// It has the rates and the recipients.
+    /// The progress, which includes the eviction rates and the recipient nodes.
     pub progress: Progress,
 }
 
@@ -59,7 +60,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn process(&self) -> &'static str {
+    pub fn process_name(&self) -> &'static str {
         if self.rebalance.is_some() { "rebalance" } else { "evacuation" }
     }
 }
@@ -89,18 +90,18 @@ pub struct Stats {
 }
 
 impl Stats {
-    pub fn of(initial: &[Load], current: &[Load]) -> Stats {
+    pub fn from_loads(initial: &[Load], current: &[Load]) -> Stats {
         Stats {
-            initial_connected: sum(initial, |load| load.connections),
-            initial_sessions: sum(initial, Load::sessions),
-            current_connected: sum(current, |load| load.connections),
-            current_sessions: sum(current, Load::sessions),
-            current_disconnected_sessions: sum(current, |load| load.absent),
-            unmoved_sessions: sum(current, |load| if load.is_stuck { load.absent } else { 0 }),
+            initial_connected: sum_over_loads(initial, |load| load.connections),
+            initial_sessions: sum_over_loads(initial, Load::sessions),
+            current_connected: sum_over_loads(current, |load| load.connections),
+            current_sessions: sum_over_loads(current, Load::sessions),
+            current_disconnected_sessions: sum_over_loads(current, |load| load.absent),
+            unmoved_sessions: sum_over_loads(current, |load| if load.is_stuck { load.absent } else { 0 }),
         }
     }
 }
 
-pub fn sum(loads: &[Load], count: fn(Load) -> u64) -> u64 {
+pub fn sum_over_loads(loads: &[Load], count: fn(Load) -> u64) -> u64 {
     loads.iter().copied().map(count).fold(0, u64::saturating_add)
 }

@@ -1,40 +1,40 @@
-//! The machine of a rebalance: it turns the loads of all its nodes into one order for the donors.
+//! The state machine of a rebalance: it turns the loads of all its nodes into the instructions for the donors.
 
 use std::time::{Duration, Instant};
 
 use super::options::RebalanceOptions;
-use super::progress::{Load, Order, Sides, Stats, sum};
+use super::progress::{DonorInstructions, Load, Sides, Stats, sum_over_loads};
 use super::stages::{Stage, Stages};
 
-/// A rebalance that is done has no state of its own.
+/// The name of each stage in the API. The stage `Done` has no name of its own, and repeats the previous one.
 const STATES: [&str; 5] =
     ["wait_health_check", "evicting_conns", "wait_takeover", "evicting_sessions", "evicting_sessions"];
 
-/// Longest time for evicted clients to appear on the recipients before the donors go below the earlier average. Without this pause
-/// the donors would give away too many, because no node counts a client that is about to reconnect.
+/// Maximum wait for evicted clients to reconnect to the recipients, before the donors go below the earlier average. Without
+/// this pause the donors would give away too many clients, because no node counts a client that is about to reconnect.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(10);
 
-type Count = fn(Load) -> u64;
-const CONNECTIONS: Count = |load| load.connections;
-const ABSENT: Count = |load| load.absent;
+type LoadSelector = fn(Load) -> u64;
+const CONNECTIONS: LoadSelector = |load| load.connections;
+const ABSENT: LoadSelector = |load| load.absent;
 
 pub struct Rebalance {
     options: RebalanceOptions,
     coordinator: String,
     stages: Stages,
-    /// The donors, and then the recipients. `initial` and `loads` have the same order.
+    /// The donor nodes, followed by the recipient nodes. `initial` and `loads` are in the same order.
     nodes: Vec<String>,
     donor_count: usize,
     initial: Vec<Load>,
     loads: Vec<Load>,
-    /// The connections or absent sessions that each donor keeps in this stage.
+    /// Number of connections or offline sessions that each donor keeps in the current stage.
     keep: u64,
-    /// The last time at which a donor had more.
+    /// The last time at which a donor had more than `keep` connections or sessions.
     evicted_at: Instant,
 }
 
 impl Rebalance {
-    /// `None` if there is nothing to balance.
+    /// Plans a rebalance from the loads of the nodes. `None` if there is nothing to balance.
     pub fn new(
         options: RebalanceOptions,
         coordinator: String,
@@ -71,33 +71,33 @@ impl Rebalance {
         &self.nodes[..self.donor_count]
     }
 
-    /// Takes the loads in the order of [`Rebalance::nodes`]. Returns the outcome if the rebalance has ended.
+    /// Advances the rebalance with new `loads`, in the order of [`Rebalance::nodes`]. Returns the outcome if it has ended.
     pub fn advance(&mut self, loads: Vec<Load>, now: Instant) -> Option<Result<(), &'static str>> {
         self.loads = loads;
-        let (stage, count) = (self.stages.stage(), self.count());
+        let (stage, count) = (self.stages.stage(), self.stage_load_selector());
         let donors = &self.loads[..self.donor_count];
         let busy = || donors.iter().filter(|load| count(**load) > self.keep);
         let is_busy = busy().next().is_some();
         let is_stuck = is_busy && busy().all(|load| load.is_stuck);
         let is_even =
             if stage < Stage::Takeover { self.has_even_connections() } else { self.has_even_sessions() };
-        self.stages.advance(if is_even || is_stuck { 0 } else { sum(donors, count) }, now);
+        self.stages.advance(if is_even || is_stuck { 0 } else { sum_over_loads(donors, count) }, now);
 
         let pause = RECONNECT_PAUSE.min(Duration::from_secs(self.options.timing.wait_takeover.into()));
         if is_busy {
             self.evicted_at = now;
         }
         if self.stages.stage() != stage || now - self.evicted_at >= pause {
-            (self.keep, self.evicted_at) = (average(&self.loads, self.count()) as u64, now);
+            (self.keep, self.evicted_at) = (average(&self.loads, self.stage_load_selector()) as u64, now);
         }
         let outcome = if is_even { Ok(()) } else { Err("the recipients do not take the sessions") };
         (self.stages.stage() == Stage::Done).then_some(outcome)
     }
 
-    pub fn order(&self, now: Instant) -> Order {
+    pub fn donor_instructions(&self, now: Instant) -> DonorInstructions {
         let (donors, recipients) = self.loads.split_at(self.donor_count);
         let rounded = |loads, count| average(loads, count).round() as u64;
-        let (stage, mut order) = (self.stages.stage(), self.stages.order(STATES, now));
+        let (stage, mut order) = (self.stages.stage(), self.stages.base_instructions(STATES, now));
         order.keep_connections =
             (stage == Stage::Connections && !self.has_even_connections()).then_some(self.keep);
         order.keep_absent = (stage == Stage::Sessions && !self.has_even_sessions()).then_some(self.keep);
@@ -105,7 +105,7 @@ impl Rebalance {
         progress.connection_goal = rounded(recipients, CONNECTIONS);
         progress.session_goal = rounded(recipients, Load::sessions);
         progress.session_recipients = self.nodes[self.donor_count..].to_vec();
-        progress.stats = Stats::of(&self.initial[..self.donor_count], donors);
+        progress.stats = Stats::from_loads(&self.initial[..self.donor_count], donors);
         progress.rebalance = Some(Sides {
             coordinator_node: self.coordinator.clone(),
             donors: self.donors().to_vec(),
@@ -117,8 +117,8 @@ impl Rebalance {
         order
     }
 
-    /// The count that the present stage is about.
-    fn count(&self) -> Count {
+    /// Selects the number that the current stage balances: connections or offline sessions.
+    fn stage_load_selector(&self) -> LoadSelector {
         if self.stages.stage() < Stage::Takeover { CONNECTIONS } else { ABSENT }
     }
 
@@ -127,20 +127,24 @@ impl Rebalance {
     }
 
     fn has_even_connections(&self) -> bool {
-        self.is_within(CONNECTIONS, self.options.abs_conn_threshold, self.options.rel_conn_threshold)
+        self.is_within_thresholds(
+            CONNECTIONS,
+            self.options.abs_conn_threshold,
+            self.options.rel_conn_threshold,
+        )
     }
 
     fn has_even_sessions(&self) -> bool {
-        self.is_within(ABSENT, self.options.abs_sess_threshold, self.options.rel_sess_threshold)
+        self.is_within_thresholds(ABSENT, self.options.abs_sess_threshold, self.options.rel_sess_threshold)
     }
 
-    fn is_within(&self, count: Count, difference: u32, factor: f64) -> bool {
+    fn is_within_thresholds(&self, count: LoadSelector, difference: u32, factor: f64) -> bool {
         let (donors, recipients) = self.loads.split_at(self.donor_count);
         let goal = average(recipients, count);
         average(donors, count) <= (goal + f64::from(difference)).max(goal * factor)
     }
 }
 
-fn average(loads: &[Load], count: Count) -> f64 {
-    sum(loads, count) as f64 / loads.len().max(1) as f64
+fn average(loads: &[Load], count: LoadSelector) -> f64 {
+    sum_over_loads(loads, count) as f64 / loads.len().max(1) as f64
 }

@@ -9,14 +9,14 @@ use super::progress::Progress;
 const EVACUATED: &str = "node_evacuated";
 const NOT_MOVED: &str = "sessions_not_moved";
 
-/// Sets the alarms of an evacuation, or ends them.
+/// Raises or updates the alarms of an evacuation. With `None` it clears them.
 pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
     match evacuation {
         Some(progress) => {
             let message = "The node is evacuated, and gets no clients until `emqx_ctl rebalance stop`";
             node.control.update_alarm(EVACUATED, json!({"state": progress.state}), message.into());
         }
-        None => node.control.deactivate(EVACUATED),
+        None => node.control.deactivate_alarm(EVACUATED),
     }
     match evacuation.filter(|progress| progress.stats.unmoved_sessions > 0) {
         Some(Progress { stats, session_recipients, .. }) => {
@@ -29,12 +29,12 @@ pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
             let message = format!("{count} sessions stay on this node, as {cause}");
             node.control.update_alarm(NOT_MOVED, json!({"sessions": count}), message);
         }
-        None => node.control.deactivate(NOT_MOVED),
+        None => node.control.deactivate_alarm(NOT_MOVED),
     }
 }
 
 pub fn metrics(progress: Progress) -> Vec<Metric> {
-    let (process, Progress { state, stats, .. }) = (progress.process(), progress);
+    let (process, Progress { state, stats, .. }) = (progress.process_name(), progress);
     let state = Values::Series(vec![(vec![("process", process.into()), ("state", state)], Values::One(1.0))]);
     let count = |name, help, count: u64| Metric::new(name, Kind::Gauge, help, Values::One(count as f64));
     vec![

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::options::Timing;
-use super::progress::{Order, Progress};
+use super::progress::{DonorInstructions, Progress};
 
 /// Time without progress after which an eviction is given up.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
@@ -20,9 +20,9 @@ pub enum Stage {
 pub struct Stages {
     timing: Timing,
     stage: Stage,
-    /// The beginning of a wait, or the last progress of an eviction.
+    /// The time at which a waiting stage began, or at which an eviction stage last made progress.
     since: Instant,
-    /// The least work that this stage has had left.
+    /// The lowest number of remaining connections or sessions that was seen in this stage.
     left_min: u64,
 }
 
@@ -35,10 +35,10 @@ impl Stages {
         self.stage
     }
 
-    /// Takes the connections or sessions that are `left` for this stage. It advances by one stage at most, so that the donors act on
-    /// each stage before their counts end it.
+    /// Moves to the next stage if the current one is over. `left` is the number of connections or sessions that remain. It
+    /// advances by at most one stage, so that the donors act on each stage before their counts end it.
     pub fn advance(&mut self, left: u64, now: Instant) {
-        let is_over = match self.wait_left(now) {
+        let is_over = match self.remaining_wait(now) {
             Some(rest) => rest.is_zero(),
             None => {
                 if left < self.left_min {
@@ -58,9 +58,9 @@ impl Stages {
         }
     }
 
-    /// The part of an order that follows from the stage. `names` has the name of each stage.
-    pub fn order(&self, names: [&str; 5], now: Instant) -> Order {
-        Order {
+    /// Returns the donor instructions that depend only on the stage. `names` has the name of each stage.
+    pub fn base_instructions(&self, names: [&str; 5], now: Instant) -> DonorInstructions {
+        DonorInstructions {
             refuses_clients: self.stage > Stage::HealthCheck,
             server_reference: None,
             will_grace: self.timing.wait_takeover,
@@ -68,7 +68,7 @@ impl Stages {
             keep_absent: None,
             progress: Progress {
                 state: names[self.stage as usize].into(),
-                seconds_left: self.wait_left(now).map(|rest| rest.as_secs_f64().ceil() as u64),
+                seconds_left: self.remaining_wait(now).map(|rest| rest.as_secs_f64().ceil() as u64),
                 connection_eviction_rate: self.timing.conn_evict_rate,
                 session_eviction_rate: self.timing.sess_evict_rate,
                 ..Progress::default()
@@ -76,8 +76,8 @@ impl Stages {
         }
     }
 
-    /// `None` if the stage is no wait.
-    fn wait_left(&self, now: Instant) -> Option<Duration> {
+    /// Returns the remaining time of a waiting stage; `None` in other stages.
+    fn remaining_wait(&self, now: Instant) -> Option<Duration> {
         let seconds = match self.stage {
             Stage::HealthCheck => self.timing.wait_health_check,
             Stage::Takeover => self.timing.wait_takeover,

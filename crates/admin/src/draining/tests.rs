@@ -46,7 +46,7 @@ fn an_evacuation_passes_its_states_in_order_and_ends_without_progress() {
         (291, load(0, 1), "prohibiting", (Some(0), Some(0))),
     ] {
         evacuation.advance(load, at(second));
-        let order = evacuation.order(at(second));
+        let order = evacuation.donor_instructions(at(second));
         assert_eq!(
             (&*order.progress.state, (order.keep_connections, order.keep_absent)),
             (state, keep),
@@ -81,7 +81,7 @@ fn donors_go_below_the_average_only_if_their_clients_stay_away() {
         (139, [load(3_000, 3_000), load(2_000, 0)], (None, Some(1_500))),
     ] {
         assert_eq!(rebalance.advance(loads.into(), at(second)), None);
-        let order = rebalance.order(at(second));
+        let order = rebalance.donor_instructions(at(second));
         assert_eq!((order.keep_connections, order.keep_absent), keep, "{second}");
     }
     assert_eq!(rebalance.advance(vec![load(3_000, 2_000), load(2_000, 1_000)], at(141)), Some(Ok(())));
@@ -93,7 +93,7 @@ fn a_rebalance_evicts_no_client_for_uneven_sessions_and_fails_if_they_are_stuck(
     let mut rebalance = rebalance(&loads).unwrap();
     for second in [60, 61, 121, 122] {
         assert_eq!(rebalance.advance(loads.into(), at(second)), None);
-        assert_eq!(rebalance.order(at(second)).keep_connections, None);
+        assert_eq!(rebalance.donor_instructions(at(second)).keep_connections, None);
     }
     loads[0].is_stuck = true;
     assert!(matches!(rebalance.advance(loads.into(), at(126)), Some(Err(_))));
@@ -104,19 +104,20 @@ fn a_rate_is_spread_over_the_second_and_a_stall_counts_as_one_second() {
     let tick = Duration::from_secs(1) / 64;
     for rate in [1, 7, 500, 100_000] {
         let mut pacer = Pacer::new(at(0));
-        let batches: Vec<u64> = (1..=64).map(|number| pacer.batch(rate, at(0) + tick * number)).collect();
+        let batches: Vec<u64> =
+            (1..=64).map(|number| pacer.take_due_count(rate, at(0) + tick * number)).collect();
         assert_eq!(batches.iter().sum::<u64>(), u64::from(rate));
         assert_eq!(batches.into_iter().max(), Some(rate.div_ceil(64).into()));
-        assert_eq!(pacer.batch(rate, at(60)), u64::from(rate));
+        assert_eq!(pacer.take_due_count(rate, at(60)), u64::from(rate));
     }
 }
 
 #[test]
 fn stuck_sessions_are_tried_at_least_every_30_seconds() {
     let mut backoff = Backoff::default();
-    backoff.fail(at(0));
+    backoff.record_failure(at(0));
     assert!(!backoff.is_stuck() && !backoff.is_due(at(0)) && backoff.is_due(at(1)));
-    (0..100).for_each(|_| backoff.fail(at(0)));
+    (0..100).for_each(|_| backoff.record_failure(at(0)));
     assert!(backoff.is_stuck() && !backoff.is_due(at(29)) && backoff.is_due(at(30)));
 }
 

@@ -1,5 +1,5 @@
-//! HTTP authentication: Basic with each request, as in 4.4, or the session of a browser. The role of the account decides what it may
-//! do, and each change is in the audit.
+//! HTTP authentication: Basic authentication with each request, as in 4.4, or a browser session. The role of the account
+//! decides what it may do, and each change is written to the audit log.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -20,49 +20,51 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::connections::Peer;
-use super::guard::{Attempt, Guard};
+use super::guard::{LoginAttempt, LoginThrottle};
 use super::pages::is_page;
 use super::paths::OPEN;
-use super::rate::{FILES_MAX, REQUESTS_MAX, Rate};
+use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::{cookie, cross_site};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::rest::request::{AccountName, Classic};
+use crate::rest::request::{AccountName, HttpPortMarker};
 use crate::state::Admin;
 
-/// Password that everybody knows. It counts only for requests from the host of the node.
+/// The well-known default password. It is accepted only in requests from the host of the node.
 const KNOWN_PASSWORD: &str = "public";
 
 /// Authenticates the requests to a port.
 pub(super) struct Authenticator {
     admin: Arc<Admin>,
     kind: AccountKind,
-    guard: Mutex<Guard>,
-    /// Requests without a login.
-    rate: Mutex<Rate<REQUESTS_MAX>>,
-    file_rate: Mutex<Rate<FILES_MAX>>,
-    /// A check needs 19 MiB and a core for milliseconds, so there is one at a time.
+    guard: Mutex<LoginThrottle>,
+    /// Rate limit for requests that need no login.
+    rate: Mutex<RateLimiter<REQUESTS_MAX>>,
+    file_rate: Mutex<RateLimiter<FILES_MAX>>,
+    /// Allows one password check at a time, because a check needs 19 MiB and a core for milliseconds.
     checks: Semaphore,
     /// Secret of this process for the digests of passwords.
     secret: String,
 }
 
-/// Reason why nobody is let in.
-enum Refused {
-    /// No login, or a wrong one.
+/// The reason why HTTP authentication has failed.
+enum AuthFailure {
+    /// The credentials are missing or wrong.
     Unknown,
-    /// The password that everybody knows was sent from another host. The text says how to set another one.
+    /// The well-known default password was sent from another host. The text says how to set another password.
     KnownPassword(String),
-    /// Too many wrong passwords came from this address. It has to wait for so many seconds.
+    /// Too many wrong passwords came from this address. The value is the number of seconds that it has to wait.
     Paused(u64),
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for AuthFailure {
     fn into_response(self) -> Response {
         match self {
-            Refused::Unknown => unauthorized("UNAUTHORIZED"),
-            Refused::KnownPassword(advice) => unauthorized(&advice),
-            Refused::Paused(seconds) => too_many("Too many wrong passwords from this address.", seconds),
+            AuthFailure::Unknown => unauthorized("UNAUTHORIZED"),
+            AuthFailure::KnownPassword(advice) => unauthorized(&advice),
+            AuthFailure::Paused(seconds) => {
+                too_many_requests("Too many wrong passwords from this address.", seconds)
+            }
         }
     }
 }
@@ -93,56 +95,60 @@ impl Authenticator {
         password: &str,
         peer: IpAddr,
         is_local: bool,
-    ) -> Result<Principal, Refused> {
+    ) -> Result<Principal, AuthFailure> {
         let account = self
             .admin
             .accounts
             .find(self.kind, name)
-            .filter(|account| account.is_open(platform::Clock::epoch().0 / 1_000));
+            .filter(|account| account.may_log_in(platform::Clock::epoch().0 / 1_000));
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
-        let attempt = Attempt::new(&self.secret, peer, name, password, &hash);
+        let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
         if !self.guard.lock().is_verified(&attempt) {
             let _permit = self.checks.acquire().await;
-            // Requests that have waited for the permit count after those before them.
-            let pause = self.guard.lock().pause(&attempt, Instant::now());
+            // Check the back-off only after getting the permit, so that the failures of earlier requests are already
+            // counted.
+            let pause = self.guard.lock().remaining_backoff(&attempt, Instant::now());
             if !pause.is_zero() {
-                return Err(Refused::Paused(pause.as_secs() + 1));
+                return Err(AuthFailure::Paused(pause.as_secs() + 1));
             }
             let (known, given) = (hash.clone(), password.to_owned());
             let is_right = tokio::task::spawn_blocking(move || verify(&known, &given));
             if !is_right.await.unwrap_or(false) {
-                self.guard.lock().failed(&attempt, Instant::now());
+                self.guard.lock().record_failure(&attempt, Instant::now());
                 tracing::warn!(name, from = %peer, "an operator's login failed");
-                return Err(Refused::Unknown);
+                return Err(AuthFailure::Unknown);
             }
-            self.guard.lock().verified(&attempt, Instant::now());
+            self.guard.lock().record_success(&attempt, Instant::now());
             if passwords::is_legacy(&hash) {
                 self.admin.accounts.renew_hash(self.kind, name, &hash, password).await;
             }
         }
         if password == KNOWN_PASSWORD && !is_local {
-            return Err(Refused::KnownPassword(self.advice(name)));
+            return Err(AuthFailure::KnownPassword(self.default_password_advice(name)));
         }
-        let account = account.ok_or(Refused::Unknown)?;
+        let account = account.ok_or(AuthFailure::Unknown)?;
         Ok(Principal { name: name.to_owned(), role: account.role })
     }
 
     /// Returns the account of a browser that has logged in.
-    async fn by_cookie(&self, headers: &HeaderMap) -> Option<Principal> {
-        let key = cookie::key(headers).filter(|_| self.kind == AccountKind::User)?;
-        let name = dashboard_sessions::user(&self.admin, key).await?;
+    async fn principal_from_cookie(&self, headers: &HeaderMap) -> Option<Principal> {
+        let key = cookie::session_key(headers).filter(|_| self.kind == AccountKind::User)?;
+        let name = dashboard_sessions::session_user(&self.admin, key).await?;
         let account = self.admin.accounts.find(self.kind, &name)?;
-        account.is_open(platform::Clock::epoch().0 / 1_000).then_some(Principal { name, role: account.role })
+        account
+            .may_log_in(platform::Clock::epoch().0 / 1_000)
+            .then_some(Principal { name, role: account.role })
     }
 
     /// Returns the account that makes a request.
-    async fn principal(&self, peer: Peer, headers: &HeaderMap) -> Result<Principal, Refused> {
+    async fn principal(&self, peer: Peer, headers: &HeaderMap) -> Result<Principal, AuthFailure> {
         let Some((name, password)) = credentials(headers) else {
-            return self.by_cookie(headers).await.ok_or(Refused::Unknown);
+            return self.principal_from_cookie(headers).await.ok_or(AuthFailure::Unknown);
         };
-        // The dashboard sends no password. This one is for a proxy that has a login of its own.
+        // The dashboard sends no password. So its Basic credentials are meant for a proxy in between, and the cookie
+        // decides.
         if headers.get("x-requested-with").is_some_and(|page| page == "dashboard")
-            && let Some(principal) = self.by_cookie(headers).await
+            && let Some(principal) = self.principal_from_cookie(headers).await
         {
             return Ok(principal);
         }
@@ -150,7 +156,7 @@ impl Authenticator {
     }
 
     /// Counts a request that needs no login. Returns `false` if there were too many from this address.
-    fn allows(&self, path: &str, address: IpAddr) -> bool {
+    fn check_rate_limit(&self, path: &str, address: IpAddr) -> bool {
         let now = Instant::now();
         if is_page(path) {
             self.file_rate.lock().allows(address, now)
@@ -159,7 +165,7 @@ impl Authenticator {
         }
     }
 
-    fn advice(&self, name: &str) -> String {
+    fn default_password_advice(&self, name: &str) -> String {
         let command = match self.kind {
             AccountKind::Application => format!("emqx_ctl mgmt secret {name} NEW"),
             AccountKind::User => format!("emqx_ctl admins passwd {name} NEW"),
@@ -178,36 +184,36 @@ fn verify(hash: &str, password: &str) -> bool {
     is_right && known.is_some()
 }
 
-/// Admits a request whose login is right and whose account has the role for it.
-pub(super) async fn admit(
+/// Middleware that admits a request if its credentials are valid and its account has the required role.
+pub(super) async fn authorize_request(
     State(authenticator): State<Arc<Authenticator>>,
     Extension(peer): Extension<Peer>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    request.extensions_mut().insert(Classic(authenticator.kind));
+    request.extensions_mut().insert(HttpPortMarker(authenticator.kind));
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     if cross_site::may_be_forged(&method, request.headers()) {
-        return with_headers((StatusCode::FORBIDDEN, cross_site::ADVICE).into_response());
+        return with_security_headers((StatusCode::FORBIDDEN, cross_site::ADVICE).into_response());
     }
     if OPEN.contains(&path.as_str()) || is_page(&path) {
-        if !authenticator.allows(&path, peer.address.ip()) {
-            return with_headers(too_many("Too many requests from this address.", 1));
+        if !authenticator.check_rate_limit(&path, peer.address.ip()) {
+            return with_security_headers(too_many_requests("Too many requests from this address.", 1));
         }
-        return with_headers(next.run(request).await);
+        return with_security_headers(next.run(request).await);
     }
     let principal = match authenticator.principal(peer, request.headers()).await {
         Ok(principal) => principal,
         Err(refused) => {
             let mut refused = refused.into_response();
-            // The pages ask for the password themselves. Browsers would open a window of their own.
+            // The dashboard has its own login form. With this header the browser would open its password dialog too.
             if request.headers().contains_key("x-requested-with") {
                 refused.headers_mut().remove(header::WWW_AUTHENTICATE);
             }
-            return with_headers(refused);
+            return with_security_headers(refused);
         }
     };
-    let from = origin(peer, request.headers());
+    let from = client_address_text(peer, request.headers());
     let response = if principal.role < needed_role(&method, &path, &principal.name) {
         let text = format!(
             "The account {} has the role {:?}, which may not do this.",
@@ -219,14 +225,14 @@ pub(super) async fn admit(
         next.run(request).await
     };
     if !audit::is_change(&method, &path) {
-        return with_headers(response);
+        return with_security_headers(response);
     }
     let author = Author { account: principal.name, from };
-    with_headers(audit::record(&authenticator.admin, author, &method, &path, response).await)
+    with_security_headers(audit::record(&authenticator.admin, author, &method, &path, response).await)
 }
 
-/// The address of the client. If a proxy names another one, both.
-fn origin(peer: Peer, headers: &HeaderMap) -> String {
+/// Returns the client's address for the audit log, followed by `X-Forwarded-For` if a proxy has set it.
+fn client_address_text(peer: Peer, headers: &HeaderMap) -> String {
     match headers.get("x-forwarded-for").and_then(|addresses| addresses.to_str().ok()) {
         Some(addresses) => format!("{} for {addresses}", peer.address),
         None => peer.address.to_string(),
@@ -244,7 +250,7 @@ pub(super) async fn current_login(
     State(authenticator): State<Arc<Authenticator>>,
     headers: HeaderMap,
 ) -> Response {
-    let principal = authenticator.by_cookie(&headers).await;
+    let principal = authenticator.principal_from_cookie(&headers).await;
     let data = principal.map(|principal| json!({"username": principal.name, "role": principal.role}));
     Json(json!({"code": 0, "data": data})).into_response()
 }
@@ -255,10 +261,10 @@ pub(super) async fn end_login(
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
 ) -> Response {
-    if let Some(key) = cookie::key(&headers) {
+    if let Some(key) = cookie::session_key(&headers) {
         dashboard_sessions::end(&authenticator.admin, key).await;
     }
-    let cookie = cookie::header("", &headers, peer.is_encrypted);
+    let cookie = cookie::set_cookie_value("", &headers, peer.is_encrypted);
     ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0}))).into_response()
 }
 
@@ -269,7 +275,7 @@ pub(super) async fn check_login(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    // 4.4 does not look at the content type.
+    // The body is parsed as JSON whatever its content type is, as in EMQ X 4.4.
     let Ok(given) = serde_json::from_slice::<LoginJson>(&body) else {
         return (StatusCode::BAD_REQUEST, "Bad Request").into_response();
     };
@@ -280,12 +286,12 @@ pub(super) async fn check_login(
         Ok(principal) => {
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;
-            let cookie = cookie::header(&key, &headers, peer.is_encrypted);
+            let cookie = cookie::set_cookie_value(&key, &headers, peer.is_encrypted);
             let data = json!({"username": principal.name, "role": principal.role});
             ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0, "data": data}))).into_response()
         }
-        Err(Refused::Unknown) => Json(json!({"message": "Username/Password error"})).into_response(),
-        Err(Refused::KnownPassword(advice)) => Json(json!({"message": advice})).into_response(),
+        Err(AuthFailure::Unknown) => Json(json!({"message": "Username/Password error"})).into_response(),
+        Err(AuthFailure::KnownPassword(advice)) => Json(json!({"message": advice})).into_response(),
         Err(refused) => refused.into_response(),
     }
 }
@@ -322,7 +328,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     if topic.strip_prefix("change_pwd/") == Some(name) {
         return Role::Viewer;
     }
-    // Operators handle all dead letters and the counters of a rule, but cannot send data elsewhere.
+    // The operator role may handle dead letters and reset the counters of a rule, but may not change where data is sent.
     let is_upkeep = matches!(
         topic.split('/').collect::<Vec<_>>()[..],
         ["web_hook", "dead_letters", ..]
@@ -330,7 +336,8 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
             | ["rules", _, "reset_metrics"]
     ) && !topic.contains("//");
     match *method {
-        // The doctor connects to any node that the request names.
+        // These reads need an administrator. That includes `cluster/doctor`, which connects to any node that the request
+        // names.
         Method::GET | Method::HEAD
             if is_about(&["apps", "users", "data", "audit", "settings/history", "cluster/doctor"]) =>
         {
@@ -342,15 +349,15 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     }
 }
 
-/// True if the request was made on the host of the node. One that a proxy forwards was not. Neither was one of a web page whose name
-/// leads to this host: its `Host` is that name.
+/// True if the request was made on the host of the node. False if a proxy has forwarded it. Also false if it comes from a
+/// web page whose domain name resolves to this host (DNS rebinding): its `Host` header is that name.
 fn is_local(peer: Peer, headers: &HeaderMap) -> bool {
     let is_forwarded =
         ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = without_port(host);
     let is_plain = name == "localhost" || host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
-    // A proxy that adds no header shows in the origin of a page.
+    // A proxy that adds no header is detected by the `Origin` header of the page.
     let is_page_here = cross_site::origin(headers).is_none_or(|origin| {
         origin == host || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin))
     });
@@ -373,13 +380,13 @@ fn unauthorized(text: &str) -> Response {
     (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, realm)], text.to_owned()).into_response()
 }
 
-fn too_many(reason: &str, seconds: u64) -> Response {
+fn too_many_requests(reason: &str, seconds: u64) -> Response {
     let text = format!("{reason} Try again in {seconds} s.");
     (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, HeaderValue::from(seconds))], text).into_response()
 }
 
-/// Adds the headers that keep browsers from misusing an answer.
-fn with_headers(mut response: Response) -> Response {
+/// Adds the security headers that keep browsers from sniffing, framing or caching an answer.
+fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

@@ -1,4 +1,4 @@
-//! The connections of a port, with or without TLS.
+//! Accepts and serves the connections of an HTTP port, with or without TLS.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -19,12 +19,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 use tower_service::Service;
 
-use super::socket::http1;
+use super::socket::limited_http1_builder;
 
 /// Time limit for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The other side of a connection.
+/// The remote end of an HTTP connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Peer {
     pub address: SocketAddr,
@@ -34,27 +34,27 @@ pub(super) struct Peer {
     pub is_encrypted: bool,
 }
 
-/// Limits and protocol of a port.
+/// The connection limit and the TLS configuration of an HTTP port.
 #[derive(Clone)]
-pub struct Limits {
+pub struct PortOptions {
     pub connections_max: usize,
     /// Counts the open connections.
     pub connections: Arc<AtomicU64>,
-    /// The configuration for new connections, which a renewal replaces; `None`: plain HTTP.
+    /// The TLS configuration for new connections, which is replaced when a certificate is renewed. `None` for plain HTTP.
     pub tls: Option<tokio::sync::watch::Sender<Arc<rustls::ServerConfig>>>,
 }
 
-/// Serves a port, whose socket does not block, until `stop` is ready. Further connections wait in the accept queue.
+/// Serves a non-blocking listener until `stop` is ready. Connections beyond the limit wait in the accept queue.
 pub async fn serve(
     listener: StdListener,
     router: Router,
-    limits: Limits,
+    limits: PortOptions,
     stop: impl Future<Output = ()>,
 ) -> std::io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     let permits = Arc::new(Semaphore::new(limits.connections_max.max(1)));
     tokio::pin!(stop);
-    // Its drop ends each connection after its present request.
+    // When the sender is dropped, each connection ends after its current request.
     let (_is_open, closed) = watch::channel(());
     loop {
         let next = async {
@@ -81,7 +81,7 @@ pub async fn serve(
         let peer = Peer { address, is_this_host, is_encrypted: acceptor.is_some() };
         let router = router.clone();
         let closed = closed.clone();
-        let counted = Counted::new(&limits.connections);
+        let counted = OpenConnectionGuard::new(&limits.connections);
         tokio::spawn(async move {
             let _ = stream.set_nodelay(true);
             match acceptor {
@@ -103,17 +103,17 @@ pub async fn serve(
     }
 }
 
-/// A connection in the number of open ones.
-struct Counted(Arc<AtomicU64>);
+/// A guard that counts a connection as open until it is dropped.
+struct OpenConnectionGuard(Arc<AtomicU64>);
 
-impl Counted {
-    fn new(connections: &Arc<AtomicU64>) -> Counted {
+impl OpenConnectionGuard {
+    fn new(connections: &Arc<AtomicU64>) -> OpenConnectionGuard {
         connections.fetch_add(1, Ordering::Relaxed);
-        Counted(Arc::clone(connections))
+        OpenConnectionGuard(Arc::clone(connections))
     }
 }
 
-impl Drop for Counted {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -134,7 +134,8 @@ async fn serve_connection(
         let answer = router.clone().call(request);
         async move { Ok::<_, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
     });
-    let mut connection = std::pin::pin!(http1().serve_connection(TokioIo::new(stream), service));
+    let mut connection =
+        std::pin::pin!(limited_http1_builder().serve_connection(TokioIo::new(stream), service));
     let ended = tokio::select! {
         ended = &mut connection => ended,
         _ = closed.changed() => {

@@ -4,7 +4,7 @@ use axum::http::header::{COOKIE, HOST, HeaderMap};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-/// Name of the cookie, with the port of the address in the browser: cookies do not tell nodes on one host apart.
+/// Prefix of the cookie name. The port in the browser's address is appended, because all ports of a host share cookies.
 const COOKIE_NAME: &str = "emqx_dashboard";
 
 pub(super) fn new_key() -> String {
@@ -17,16 +17,16 @@ fn cookie_name(headers: &HeaderMap) -> String {
     format!("{COOKIE_NAME}_{port}")
 }
 
-/// Returns the key that a browser sent.
-pub(super) fn key(headers: &HeaderMap) -> Option<&str> {
+/// Returns the session key from the cookie that a browser has sent.
+pub(super) fn session_key(headers: &HeaderMap) -> Option<&str> {
     let wanted = cookie_name(headers);
     let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
     pairs.find(|(name, _)| *name == wanted).map(|(_, key)| key)
 }
 
-/// Returns the cookie for a key. An empty key deletes it.
-pub(super) fn header(key: &str, headers: &HeaderMap, is_encrypted: bool) -> String {
+/// Returns the `Set-Cookie` value for a session key. An empty key deletes the cookie.
+pub(super) fn set_cookie_value(key: &str, headers: &HeaderMap, is_encrypted: bool) -> String {
     let name = cookie_name(headers);
     let age = if key.is_empty() { "; Max-Age=0" } else { "" };
     let secure = if is_encrypted { "; Secure" } else { "" };
@@ -43,7 +43,7 @@ mod tests {
         headers.append(HOST, "node:18083".parse().expect("a header"));
         let cookies = "theme=dark; emqx_dashboard_18084=other; emqx_dashboard_18083=abc; x";
         headers.append(COOKIE, cookies.parse().expect("a header"));
-        assert_eq!(key(&headers), Some("abc"));
-        assert_eq!(key(&HeaderMap::new()), None);
+        assert_eq!(session_key(&headers), Some("abc"));
+        assert_eq!(session_key(&HeaderMap::new()), None);
     }
 }

@@ -1,11 +1,11 @@
-//! Protection against cross-site request forgery: a browser adds the login that it knows to the requests of any page.
+//! Protection against cross-site request forgery (CSRF): a browser adds stored credentials to the requests of any page.
 //!
 //! Browsers send `Sec-Fetch-Site` only to HTTPS and localhost, and a proxy may replace `Host`. Then the form of the request decides.
 //! A page of another site needs a CORS preflight for everything that an HTML form cannot send, and the node grants none.
 
 use axum::http::{HeaderMap, Method};
 
-/// The text of a refusal.
+/// The answer to a request that is refused as cross-site.
 pub(super) const ADVICE: &str =
     "Requests of other web sites are refused. Behind a proxy, let the page send the header X-Requested-With.";
 
@@ -14,29 +14,31 @@ pub(super) fn may_be_forged(method: &Method, headers: &HeaderMap) -> bool {
     if [Method::GET, Method::HEAD].contains(method) {
         return false;
     }
-    if let Some(site) = text(headers, "sec-fetch-site") {
+    if let Some(site) = header_text(headers, "sec-fetch-site") {
         return !["same-origin", "none"].contains(&site);
     }
     let Some(origin) = origin(headers) else { return false };
-    let mut hosts =
-        ["host", "x-forwarded-host"].into_iter().filter_map(|name| text(headers, name)?.split(',').next());
-    !hosts.any(|host| host.eq_ignore_ascii_case(origin)) && !is_own_script(method, headers)
+    let mut hosts = ["host", "x-forwarded-host"]
+        .into_iter()
+        .filter_map(|name| header_text(headers, name)?.split(',').next());
+    !hosts.any(|host| host.eq_ignore_ascii_case(origin)) && !needs_cors_preflight(method, headers)
 }
 
-/// Host and port of the page that has made the request; `None` if a program has.
+/// Returns host and port from the `Origin` header; `None` if it is missing, as in requests from programs.
 pub(super) fn origin(headers: &HeaderMap) -> Option<&str> {
-    text(headers, "origin").map(|origin| origin.split_once("://").map_or(origin, |(_, host)| host))
+    header_text(headers, "origin").map(|origin| origin.split_once("://").map_or(origin, |(_, host)| host))
 }
 
-fn is_own_script(method: &Method, headers: &HeaderMap) -> bool {
-    let media_type = text(headers, "content-type").and_then(|value| value.split(';').next());
+fn needs_cors_preflight(method: &Method, headers: &HeaderMap) -> bool {
+    let media_type = header_text(headers, "content-type").and_then(|value| value.split(';').next());
     let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json"));
-    // Only the dashboard uses the cookie, and it always sends the header.
-    let relies_on_cookie = super::cookie::key(headers).is_some() && !headers.contains_key("authorization");
+    // Only the dashboard uses the cookie, and it always sends `X-Requested-With`.
+    let relies_on_cookie =
+        super::cookie::session_key(headers).is_some() && !headers.contains_key("authorization");
     headers.contains_key("x-requested-with") || (!relies_on_cookie && (is_json || method != Method::POST))
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 

@@ -1,8 +1,8 @@
-//! Protection of passwords: wrong ones are slowed down, and right ones are remembered, because a check takes milliseconds and HTTP
-//! clients send the password with each request.
+//! Throttles logins with wrong passwords. Also caches correct passwords, because a check takes milliseconds and HTTP clients
+//! send the password with each request.
 //!
-//! Many clients share the address of a proxy or NAT. So a repeated password pauses only itself, different passwords pause their
-//! account for that address, and only different names pause the whole address.
+//! Many clients share the address of a proxy or NAT. So a repeated wrong password blocks only that password, different wrong
+//! passwords block the account for that address, and only different account names block the whole address.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 
 use super::sessions::{Digest, digest};
 
-/// Repetitions of a wrong password, and different wrong passwords for an account, that an address may send without a pause.
+/// Number of failures without back-off from one address: repeats of one wrong password, or different ones for one account.
 const FREE_ATTEMPTS: u32 = 5;
-/// Names for which an address may send wrong passwords without a pause.
+/// Number of account names for which an address may send wrong passwords without back-off.
 const FREE_NAMES: u32 = 10;
-/// Longest pause after a wrong password.
+/// Maximum back-off after a wrong password.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Time after which wrong passwords are forgotten.
 const MEMORY: Duration = Duration::from_secs(600);
-/// Counters of failures, and right passwords, that are remembered. At the limit the oldest are forgotten.
+/// Maximum number of failure counters, and of cached correct passwords. At the limit the oldest entry is removed.
 const ENTRIES_MAX: usize = 4_096;
 
 #[derive(Default)]
-pub(super) struct Guard {
+pub(super) struct LoginThrottle {
     failures: HashMap<Digest, Failures>,
     verified: HashMap<Digest, Instant>,
 }
@@ -32,33 +32,34 @@ struct Failures {
     last: Instant,
 }
 
-/// A login, as the keys of its counters. Each key includes the address.
-pub(super) struct Attempt {
+/// A login attempt, represented by the keys of its three failure counters. Each key includes the client's address.
+pub(super) struct LoginAttempt {
     password: Digest,
     account: Digest,
     address: Digest,
 }
 
-impl Attempt {
-    /// `secret` belongs to the process. `hash` is that of the account, so that a new password makes another key.
-    pub fn new(secret: &str, address: IpAddr, name: &str, password: &str, hash: &str) -> Attempt {
-        let network = network(address).to_string();
-        Attempt {
+impl LoginAttempt {
+    /// `secret` is a random value of this process. `hash` is the account's password hash, so a new password gives a new key.
+    pub fn new(secret: &str, address: IpAddr, name: &str, password: &str, hash: &str) -> LoginAttempt {
+        let network = client_network(address).to_string();
+        LoginAttempt {
             password: digest(&[secret, &network, name, password, hash]),
             account: digest(&[&network, name]),
             address: digest(&[&network]),
         }
     }
 
-    /// The keys from the narrowest to the widest, each with the failures that cause no pause.
+    /// Returns the counter keys for password, account and address, each with the number of failures allowed without
+    /// back-off.
     fn counters(&self) -> [(Digest, u32); 3] {
         [(self.password, FREE_ATTEMPTS), (self.account, FREE_ATTEMPTS), (self.address, FREE_NAMES)]
     }
 }
 
-impl Guard {
-    /// Returns the time until the password may be checked; zero if it may now.
-    pub fn pause(&self, attempt: &Attempt, now: Instant) -> Duration {
+impl LoginThrottle {
+    /// Returns the remaining back-off before the password may be checked; zero if it may be checked now.
+    pub fn remaining_backoff(&self, attempt: &LoginAttempt, now: Instant) -> Duration {
         let pauses = attempt.counters().into_iter().filter_map(|(key, free)| {
             let failures = self.failures.get(&key).filter(|failures| failures.count > free)?;
             let pause = Duration::from_secs(1 << (failures.count - free).min(6)).min(PAUSE_MAX);
@@ -67,8 +68,9 @@ impl Guard {
         pauses.max().unwrap_or_default()
     }
 
-    /// Remembers a wrong password. Only the first failure of a counter also counts for the next wider one.
-    pub fn failed(&mut self, attempt: &Attempt, now: Instant) {
+    /// Counts a failed login. It counts for the account only if the password is new, and for the address only if the account
+    /// is.
+    pub fn record_failure(&mut self, attempt: &LoginAttempt, now: Instant) {
         self.failures.retain(|_, failures| now.duration_since(failures.last) < MEMORY);
         for (key, _) in attempt.counters() {
             if let Some(failures) = self.failures.get_mut(&key) {
@@ -84,13 +86,13 @@ impl Guard {
         }
     }
 
-    /// True if the password was right a while ago, from this address.
-    pub fn is_verified(&self, attempt: &Attempt) -> bool {
+    /// True if this password was already verified for this address, and is still cached.
+    pub fn is_verified(&self, attempt: &LoginAttempt) -> bool {
         self.verified.contains_key(&attempt.password)
     }
 
-    /// Remembers a right password.
-    pub fn verified(&mut self, attempt: &Attempt, now: Instant) {
+    /// Caches a correct password, and resets the failure counter of its account.
+    pub fn record_success(&mut self, attempt: &LoginAttempt, now: Instant) {
         self.failures.remove(&attempt.account);
         if self.verified.len() >= ENTRIES_MAX {
             let oldest = self.verified.iter().min_by_key(|(_, since)| **since).map(|(digest, _)| *digest);
@@ -100,8 +102,8 @@ impl Guard {
     }
 }
 
-/// Returns the address, or the network of an IPv6 host, which can use all addresses in it.
-pub(super) fn network(address: IpAddr) -> IpAddr {
+/// Returns an IPv4 address unchanged, and the /64 network of an IPv6 address, because one host can use all addresses in it.
+pub(super) fn client_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from(u128::from(address) >> 64 << 64)),
         address => address,
@@ -112,46 +114,53 @@ pub(super) fn network(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn attempt(address: &str, name: &str, password: u32) -> Attempt {
-        Attempt::new("", address.parse().unwrap(), name, &password.to_string(), "")
+    fn attempt(address: &str, name: &str, password: u32) -> LoginAttempt {
+        LoginAttempt::new("", address.parse().unwrap(), name, &password.to_string(), "")
     }
 
     #[test]
     fn wrong_passwords_slow_down_an_account_for_an_address_until_a_right_one() {
-        let (mut guard, start) = (Guard::default(), Instant::now());
+        let (mut guard, start) = (LoginThrottle::default(), Instant::now());
         let right = attempt("fd00::1", "joe", 99);
         for guess in 0..=FREE_ATTEMPTS {
-            assert_eq!(guard.pause(&right, start), Duration::ZERO);
-            guard.failed(&attempt("fd00::2", "joe", guess), start);
+            assert_eq!(guard.remaining_backoff(&right, start), Duration::ZERO);
+            guard.record_failure(&attempt("fd00::2", "joe", guess), start);
         }
-        assert_eq!(guard.pause(&right, start), Duration::from_secs(2));
-        assert_eq!(guard.pause(&right, start + Duration::from_secs(2)), Duration::ZERO);
-        (0..40).for_each(|guess| guard.failed(&attempt("fd00::1", "joe", guess), start));
+        assert_eq!(guard.remaining_backoff(&right, start), Duration::from_secs(2));
+        assert_eq!(guard.remaining_backoff(&right, start + Duration::from_secs(2)), Duration::ZERO);
+        (0..40).for_each(|guess| guard.record_failure(&attempt("fd00::1", "joe", guess), start));
         for other in [attempt("10.0.0.1", "joe", 99), attempt("fd00::1", "ann", 99)] {
-            assert_eq!(guard.pause(&other, start), Duration::ZERO);
-            guard.verified(&other, start);
+            assert_eq!(guard.remaining_backoff(&other, start), Duration::ZERO);
+            guard.record_success(&other, start);
         }
-        assert_eq!((guard.pause(&right, start), guard.is_verified(&right)), (PAUSE_MAX, false));
-        guard.verified(&right, start);
-        assert_eq!((guard.pause(&right, start), guard.is_verified(&right)), (Duration::ZERO, true));
+        assert_eq!((guard.remaining_backoff(&right, start), guard.is_verified(&right)), (PAUSE_MAX, false));
+        guard.record_success(&right, start);
+        assert_eq!(
+            (guard.remaining_backoff(&right, start), guard.is_verified(&right)),
+            (Duration::ZERO, true)
+        );
     }
 
     #[test]
     fn a_repeated_password_pauses_only_itself_and_many_names_pause_the_address() {
-        let (mut guard, start) = (Guard::default(), Instant::now());
+        let (mut guard, start) = (LoginThrottle::default(), Instant::now());
         let [stale, right] = [1, 2].map(|password| attempt("10.0.0.1", "joe", password));
-        (0..100).for_each(|_| guard.failed(&stale, start));
-        assert_eq!((guard.pause(&stale, start), guard.pause(&right, start)), (PAUSE_MAX, Duration::ZERO));
-        (0..FREE_NAMES).for_each(|name| guard.failed(&attempt("10.0.0.1", &name.to_string(), 1), start));
-        assert_eq!(guard.pause(&right, start), Duration::from_secs(2));
+        (0..100).for_each(|_| guard.record_failure(&stale, start));
+        assert_eq!(
+            (guard.remaining_backoff(&stale, start), guard.remaining_backoff(&right, start)),
+            (PAUSE_MAX, Duration::ZERO)
+        );
+        (0..FREE_NAMES)
+            .for_each(|name| guard.record_failure(&attempt("10.0.0.1", &name.to_string(), 1), start));
+        assert_eq!(guard.remaining_backoff(&right, start), Duration::from_secs(2));
     }
 
     #[test]
     fn the_memory_of_the_guard_has_a_limit() {
-        let (mut guard, start) = (Guard::default(), Instant::now());
+        let (mut guard, start) = (LoginThrottle::default(), Instant::now());
         for number in 0..5_000 {
-            guard.failed(&attempt("10.0.0.1", "joe", number), start);
-            guard.verified(&attempt("10.0.0.1", "ann", number), start);
+            guard.record_failure(&attempt("10.0.0.1", "joe", number), start);
+            guard.record_success(&attempt("10.0.0.1", "ann", number), start);
         }
         assert!(guard.failures.len() <= ENTRIES_MAX && guard.verified.len() <= ENTRIES_MAX);
     }

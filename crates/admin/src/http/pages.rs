@@ -4,8 +4,8 @@ use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
-/// Browsers load nothing from elsewhere, and run no script that is in the text of a page. Only the MQTT client of the dashboard connects
-/// to other ports.
+/// The Content Security Policy: browsers load nothing from other sites, and run no inline scripts. Only the MQTT client of
+/// the dashboard connects to other ports.
 const POLICY: &str = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data:; object-src 'none'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
@@ -13,7 +13,7 @@ pub(super) async fn not_found() -> Response {
     (StatusCode::NOT_FOUND, "Not found.").into_response()
 }
 
-/// True if the path belongs to the pages. They contain no data, so that they need no login.
+/// True if the path is a static file of the dashboard. These files contain no data, so they need no login.
 pub(super) fn is_page(path: &str) -> bool {
     path == "/" || path.starts_with("/static/")
 }

@@ -1,8 +1,8 @@
-//! The paths that each port has.
+//! The paths that are available on each HTTP port.
 
 use auth::AccountKind;
 
-/// Paths without login.
+/// Paths that need no authentication.
 pub(crate) const OPEN: [&str; 6] = [
     "/status",
     "/ready",
@@ -12,15 +12,15 @@ pub(crate) const OPEN: [&str; 6] = [
     "/api/v4/load_rebalance/availability_check",
 ];
 
-/// Paths under `/api/v4` that only the users of the dashboard have.
+/// Paths under `/api/v4` that are available only on the port of the dashboard.
 const USERS_ONLY: [&str; 3] = ["/api/v4/apps", "/api/v4/users", "/api/v4/change_pwd"];
 
-/// True if the port on which accounts of this kind log in has the path.
+/// True if the path is available on the HTTP port for this kind of account.
 pub(crate) fn has_path(kind: AccountKind, path: &str) -> bool {
     let for_users = kind == AccountKind::User;
     match path {
         "/status" => !for_users,
-        // Such a trace writes to any file that the node may write.
+        // Only the Unix socket offers these traces, because they can write to any file that the node may write.
         path if path.starts_with("/api/v4/log/traces") => false,
         path => for_users || !USERS_ONLY.iter().any(|hidden| path.starts_with(hidden)),
     }

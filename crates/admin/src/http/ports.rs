@@ -1,4 +1,4 @@
-//! The ports of operators: the HTTP API and the dashboard. They have a thread of their own, so that long answers delay neither
+//! The HTTP ports of the REST API and the dashboard. They have a thread of their own, so that long answers delay neither
 //! clients nor the cluster.
 //!
 //! A port that cannot be opened does not keep the node from serving clients.
@@ -18,19 +18,19 @@ use net::listen;
 use net::tls::installation::{self, Certificate};
 use net::tls::{self, TlsFiles};
 use node::control::message::ControlHandle;
-use node::listeners::explain;
+use node::listeners::describe_bind_error;
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use super::connections::{self, Limits};
+use super::connections::{self, PortOptions};
 
-/// Interval of the attempts to open a port.
+/// Interval between two attempts to open an HTTP port.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// A port of operators, open or not.
+/// An HTTP port of the REST API or the dashboard. It may be open or closed.
 pub struct HttpPort {
     pub listener: HttpListener,
     pub connections: Arc<AtomicU64>,
@@ -48,15 +48,17 @@ impl HttpPort {
         })
     }
 
-    fn note_certificate(&self) {
+    fn update_certificate_info(&self) {
         let HttpListener { name, tls, .. } = &self.listener;
-        if let Some(certificate) = tls.as_ref().and_then(|tls| installation::read(name, &tls.certfile)) {
+        if let Some(certificate) =
+            tls.as_ref().and_then(|tls| installation::read_certificate_info(name, &tls.certfile))
+        {
             *self.certificate.lock() = Some(certificate);
         }
     }
 }
 
-/// The ports and their thread.
+/// The HTTP ports and the thread that serves them.
 pub struct HttpPorts {
     control: ControlHandle,
     thread: Handle,
@@ -95,24 +97,25 @@ impl HttpPorts {
     /// # Errors
     /// A text for the operator.
     pub fn check(&self, kind: AccountKind, listeners: &[HttpListener]) -> Result<(), String> {
-        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+        for listener in listeners.iter().filter(|listener| account_kind(listener) == kind) {
             let HttpListener { name, address, .. } = listener;
             let is_own = self.served.lock().iter().any(|(old, _)| {
-                kind_of(&old.listener) == kind && old.listener.address.port() == address.port()
+                account_kind(&old.listener) == kind && old.listener.address.port() == address.port()
             });
             if let Err(error) = bind(&HttpPort::new(listener.clone()))
                 && !(is_own && error.kind() == io::ErrorKind::AddrInUse)
             {
                 return Err(format!(
                     "{name} on {address}: {}",
-                    explain(&error, &ListenAddress::Socket(*address))
+                    describe_bind_error(&error, &ListenAddress::Socket(*address))
                 ));
             }
         }
         Ok(())
     }
 
-    /// Replaces the ports of one kind of accounts. A port with the same settings stays open, unless it has certificates to read again.
+    /// Replaces the ports for one kind of account. A port with unchanged settings stays open, unless it must reload
+    /// certificates.
     /// Requests that are in progress get their answers.
     pub async fn replace(
         &self,
@@ -121,15 +124,15 @@ impl HttpPorts {
         router: impl Fn(AccountKind) -> Router,
     ) {
         let stays =
-            |old: &HttpListener| kind_of(old) != kind || (old.tls.is_none() && listeners.contains(old));
+            |old: &HttpListener| account_kind(old) != kind || (old.tls.is_none() && listeners.contains(old));
         let closed: Vec<_> = self.served.lock().extract_if(.., |(port, _)| !stays(&port.listener)).collect();
         for (port, task) in closed {
             task.abort();
             // The address is free when the task has ended.
             let _ = task.await;
-            self.control.deactivate(&format!("listener_closed/{}", port.listener.name));
+            self.control.deactivate_alarm(&format!("listener_closed/{}", port.listener.name));
         }
-        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+        for listener in listeners.iter().filter(|listener| account_kind(listener) == kind) {
             if !self.served.lock().iter().any(|(port, _)| port.listener == *listener) {
                 self.open(listener, &router);
             }
@@ -138,20 +141,20 @@ impl HttpPorts {
 
     /// Serves a port. If its address is free, the port is open when this returns.
     pub fn open(&self, listener: &HttpListener, router: impl Fn(AccountKind) -> Router) {
-        let (port, router) = (HttpPort::new(listener.clone()), router(kind_of(listener)));
-        let files = FileVersions::of(&tls_files(listener));
+        let (port, router) = (HttpPort::new(listener.clone()), router(account_kind(listener)));
+        let files = FileVersions::from_paths(&tls_files(listener));
         let opened = try_open(&port, &self.control);
         let task = self.thread.spawn(serve(port.clone(), opened, files, router, self.control.clone()));
         self.served.lock().push((port, task));
     }
 }
 
-fn kind_of(listener: &HttpListener) -> AccountKind {
+fn account_kind(listener: &HttpListener) -> AccountKind {
     if listener.for_users { AccountKind::User } else { AccountKind::Application }
 }
 
-/// Opens a port as soon as that is possible.
-async fn open_when_free(port: &HttpPort, control: &ControlHandle) -> (TcpListener, Limits) {
+/// Retries to open a port until that succeeds.
+async fn open_when_free(port: &HttpPort, control: &ControlHandle) -> (TcpListener, PortOptions) {
     loop {
         tokio::time::sleep(RETRY_EVERY).await;
         if let Some(opened) = try_open(port, control) {
@@ -161,27 +164,27 @@ async fn open_when_free(port: &HttpPort, control: &ControlHandle) -> (TcpListene
 }
 
 /// Opens a port. If that is not possible, an alarm reports the reason.
-fn try_open(port: &HttpPort, control: &ControlHandle) -> Option<(TcpListener, Limits)> {
+fn try_open(port: &HttpPort, control: &ControlHandle) -> Option<(TcpListener, PortOptions)> {
     let HttpListener { name, address, .. } = &port.listener;
     let alarm = format!("listener_closed/{name}");
     let why = match bind(port) {
         Ok(opened) => {
             port.is_open.store(true, Ordering::Relaxed);
             tracing::info!(listener = name, %address, "an HTTP port is open");
-            port.note_certificate();
-            control.deactivate(&alarm);
+            port.update_certificate_info();
+            control.deactivate_alarm(&alarm);
             return Some(opened);
         }
-        Err(error) => explain(&error, &ListenAddress::Socket(*address)),
+        Err(error) => describe_bind_error(&error, &ListenAddress::Socket(*address)),
     };
     let message = format!("{name} on {address} is closed: {why}. It opens when that is mended");
-    control.activate(&alarm, serde_json::json!({ "reason": why }), message);
+    control.activate_alarm(&alarm, serde_json::json!({ "reason": why }), message);
     None
 }
 
 async fn serve(
     port: Arc<HttpPort>,
-    opened: Option<(TcpListener, Limits)>,
+    opened: Option<(TcpListener, PortOptions)>,
     files: FileVersions,
     router: Router,
     control: ControlHandle,
@@ -196,7 +199,7 @@ async fn serve(
     }
 }
 
-/// Replaces the configuration of an HTTPS port whenever its files change. Never returns.
+/// Reloads the TLS configuration of an HTTPS port whenever its certificate files change. Never returns.
 async fn renew_certificates(
     port: &HttpPort,
     mut files: FileVersions,
@@ -205,12 +208,12 @@ async fn renew_certificates(
     let listener = &port.listener;
     let (Some(tls), Some(current)) = (&listener.tls, current) else { return std::future::pending().await };
     loop {
-        tls::watch::changed(&mut files, || tls_files(listener)).await;
+        tls::watch::wait_for_change(&mut files, || tls_files(listener)).await;
         let outcome = server_tls(tls).map(|config| {
             current.send_replace(config);
-            port.note_certificate();
+            port.update_certificate_info();
         });
-        tls::watch::report(&listener.name, outcome.map_err(|why| why.to_string()));
+        tls::watch::log_reload_outcome(&listener.name, outcome.map_err(|why| why.to_string()));
     }
 }
 
@@ -223,13 +226,13 @@ fn tls_files(listener: &HttpListener) -> Vec<PathBuf> {
         .collect()
 }
 
-fn bind(HttpPort { listener, connections, .. }: &HttpPort) -> io::Result<(TcpListener, Limits)> {
+fn bind(HttpPort { listener, connections, .. }: &HttpPort) -> io::Result<(TcpListener, PortOptions)> {
     let tls = listener.tls.as_ref().map(server_tls).transpose()?.map(watch::Sender::new);
     let socket = listen::bind_exclusive(listener.address)?;
-    // Connections inherit the option. The system then closes those whose clients do not read.
+    // Accepted connections inherit `TCP_USER_TIMEOUT`. The kernel then closes connections whose clients do not read.
     socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(listener.send_timeout))?;
     let connections = connections.clone();
-    Ok((socket, Limits { connections_max: listener.connections_max, connections, tls }))
+    Ok((socket, PortOptions { connections_max: listener.connections_max, connections, tls }))
 }
 
 fn server_tls(tls: &HttpTls) -> io::Result<Arc<rustls::ServerConfig>> {
@@ -244,5 +247,5 @@ fn server_tls(tls: &HttpTls) -> io::Result<Arc<rustls::ServerConfig>> {
         peer_required: tls.fail_if_no_peer_cert,
         versions: tls.tls_versions.clone(),
     };
-    tls::server(&files).map_err(io::Error::other)
+    tls::server_config(&files).map_err(io::Error::other)
 }

@@ -1,34 +1,34 @@
-//! Limits the requests without a login that an address may make: the metrics are open, and they cost time.
+//! Rate limit per address for unauthenticated requests. The metrics need no login, but take time to compute.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use super::guard::network;
+use super::guard::client_network;
 
-/// Requests without a login from one address in a second.
+/// Maximum number of unauthenticated requests per second from one address.
 pub(super) const REQUESTS_MAX: u32 = 100;
-/// The same for the files of the dashboard. They cost little, a page needs dozens, and all browsers behind a proxy have one address.
+/// Maximum number of dashboard file requests per second from one address. A page needs dozens, and a proxy has many users.
 pub(super) const FILES_MAX: u32 = 2_000;
-/// Addresses that are counted by themselves. Further ones share a count.
+/// Maximum number of addresses with a counter of their own. Further addresses share one counter.
 const ADDRESSES_MAX: usize = 4_096;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The requests of the current second.
+/// Counts the requests of each address in the current second, and allows `MAX` of them.
 #[derive(Default)]
-pub(super) struct Rate<const MAX: u32> {
+pub(super) struct RateLimiter<const MAX: u32> {
     began: Option<Instant>,
     requests: HashMap<Option<IpAddr>, u32>,
 }
 
-impl<const MAX: u32> Rate<MAX> {
+impl<const MAX: u32> RateLimiter<MAX> {
     /// Counts a request. Returns `false` if there were too many from this address.
     pub fn allows(&mut self, address: IpAddr, now: Instant) -> bool {
         if self.began.is_none_or(|began| now.duration_since(began) >= SECOND) {
             self.began = Some(now);
             self.requests.clear();
         }
-        let network = Some(network(address));
+        let network = Some(client_network(address));
         let has_capacity = self.requests.len() < ADDRESSES_MAX || self.requests.contains_key(&network);
         let requests = self.requests.entry(network.filter(|_| has_capacity)).or_default();
         *requests = requests.saturating_add(1);
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn an_address_may_make_so_many_requests_in_a_second() {
-        let (mut rate, start) = (Rate::<REQUESTS_MAX>::default(), Instant::now());
+        let (mut rate, start) = (RateLimiter::<REQUESTS_MAX>::default(), Instant::now());
         let [one, other] = [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from);
         for _ in 0..REQUESTS_MAX {
             assert!(rate.allows(one, start));
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn more_addresses_than_can_be_counted_share_a_limit() {
-        let (mut rate, start) = (Rate::<REQUESTS_MAX>::default(), Instant::now());
+        let (mut rate, start) = (RateLimiter::<REQUESTS_MAX>::default(), Instant::now());
         let allowed = (0..10_000_u32).filter(|number| rate.allows(number.to_be_bytes().into(), start));
         assert_eq!(allowed.count(), ADDRESSES_MAX + REQUESTS_MAX as usize);
     }

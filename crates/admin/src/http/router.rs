@@ -23,16 +23,16 @@ use crate::rest::request::{self, AccountName, Request};
 use crate::rest::silent;
 use crate::state::Admin;
 
-/// Largest body of a request on the Unix socket, in bytes.
+/// Maximum size of a request body on the Unix socket, in bytes.
 const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Largest body of a request, in bytes, as in 4.4. Bodies are only read after the login.
+/// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
-/// Largest body of a login, which anybody may send.
+/// Maximum size of the body of a login request, which anybody may send.
 const LOGIN_BYTES_MAX: usize = 16 * 1024;
 
-/// The HTTP service of a port on which accounts of this kind log in.
+/// Returns the router of the HTTP port for this kind of account.
 pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     let for_users = kind == AccountKind::User;
     let authenticator = Arc::new(Authenticator::new(admin.clone(), kind));
@@ -50,7 +50,7 @@ pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     router
         .fallback(pages::not_found)
         .method_not_allowed_fallback(pages::not_found)
-        .layer(from_fn_with_state(authenticator, authentication::admit))
+        .layer(from_fn_with_state(authenticator, authentication::authorize_request))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
 }
 
@@ -59,12 +59,16 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
     routes(admin, |_| true)
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
-        .layer(from_fn_with_state(admin.clone(), audited))
+        .layer(from_fn_with_state(admin.clone(), audit_socket_request))
         .layer(DefaultBodyLimit::max(SOCKET_BODY_BYTES_MAX))
 }
 
-/// Writes the changes by the owner of the node to the audit.
-async fn audited(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
+/// Middleware that writes change requests on the Unix socket to the audit log.
+async fn audit_socket_request(
+    State(admin): State<Arc<Admin>>,
+    mut request: HttpRequest,
+    next: Next,
+) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
     request.extensions_mut().insert(AccountName(account.clone()));
@@ -76,7 +80,7 @@ async fn audited(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next
     audit::record(&admin, author, &method, &path, answer).await
 }
 
-/// The endpoints whose paths are selected.
+/// Returns a router with the endpoints whose paths `is_here` accepts.
 fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
     let mut router = Router::new();
     for endpoint in endpoints().filter(|endpoint| is_here(endpoint.path)) {
@@ -88,7 +92,7 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
             .iter()
             .any(|start| endpoint.path.starts_with(start))
         {
-            // Exports, rules and uploaded files may be as long as on the ports.
+            // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
             route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         }
         router = router.route(endpoint.path, route);
@@ -97,8 +101,8 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
 }
 
 async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> Response {
-    let is_classic = request::is_classic(&http);
-    // For 4.4 it is no deletion to clear the ACL cache or the limits of a client.
+    let is_classic = request::needs_emqx4_format(&http);
+    // Deleting a missing object succeeds in 4.4. That does not apply to the ACL cache and the limits of a client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete =
         http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
@@ -109,14 +113,14 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
         Err(response) => return response,
         Ok(request) => request,
     };
-    let details = if is_change { request.body().ok().and_then(Details::of) } else { None };
-    let outcome = silent::noting(selection::answer(endpoint, &admin, request)).await;
+    let details = if is_change { request.body().ok().and_then(Details::from_request_body) } else { None };
+    let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
     let mut response = match outcome {
-        Ok(answer) if is_classic => answer.into_classic(),
-        Err(refusal) if is_classic => refusal.into_classic(is_delete),
+        Ok(answer) if is_classic => answer.into_emqx4_response(),
+        Err(refusal) if is_classic => refusal.into_emqx4_response(is_delete),
         answer => answer.into_response(),
     };
-    // The layer that writes the audit knows the account, but does not see the body.
+    // Pass the details in the response: the middleware that writes the audit log knows the account, but cannot see the body.
     if let Some(details) = details {
         response.extensions_mut().insert(details);
     }

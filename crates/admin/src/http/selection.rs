@@ -1,5 +1,5 @@
-//! The parameters that all lists share: `page`, `limit`, `node` and `topic`. Other unknown ones are ignored, as in 4.4, and named in
-//! `warnings`. A deletion refuses them.
+//! The query parameters that all lists support: `page`, `limit`, `node` and `topic`. Unknown parameters are ignored, as in
+//! 4.4, and reported in `warnings`. A DELETE request with an unknown parameter is refused.
 
 use std::sync::Arc;
 
@@ -12,63 +12,67 @@ use crate::rest::request::unknown_filter;
 use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result, Scope};
 use crate::state::Admin;
 
-/// Most warnings in an answer.
+/// Maximum number of warnings in an answer.
 const WARNINGS_MAX: usize = 20;
 
-/// Calls the handler of an endpoint.
-pub(super) async fn answer(endpoint: &Endpoint, admin: &Arc<Admin>, mut request: Request) -> Result<Answer> {
+/// Calls the handler of an endpoint, and applies the common list parameters that the handler does not support.
+pub(super) async fn call_handler(
+    endpoint: &Endpoint,
+    admin: &Arc<Admin>,
+    mut request: Request,
+) -> Result<Answer> {
     let Some(known) = filters(endpoint) else { return (endpoint.handler)(admin, request).await };
-    // To empty a whole cache does no harm.
+    // A DELETE refuses unknown filters, so that it cannot delete too much. Caches are exempt: clearing them does no harm.
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
         request.check_filters(known)?;
     }
-    let mut selection = Selection::of(endpoint, admin, &mut request).await;
+    let mut selection = ListPostFilter::from_request(endpoint, admin, &mut request).await;
     let warnings = std::mem::take(&mut selection.warnings);
     Ok(selection.apply(endpoint, admin, request).await?.with_warnings(&warnings))
 }
 
-/// The filters of an endpoint that reads or deletes a collection. `None` for other endpoints, whose query string selects nothing.
+/// Returns the filter names of an endpoint that reads or deletes a collection. `None` for other endpoints.
 fn filters(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
     let is_collection = types.has_pages || !path.ends_with('}');
     let selects = [Method::GET, Method::DELETE].contains(method) && !OPEN.contains(path);
     (is_collection && selects).then_some(types.query)
 }
 
-/// True if the handler also serves a path below `nodes/{node}`.
-fn has_twin_for_one_node(endpoint: &Endpoint) -> bool {
+/// True if the endpoint also exists for a single node, below `nodes/{node}`.
+fn has_per_node_path(endpoint: &Endpoint) -> bool {
     let of_node = endpoint.path.replacen("/api/v4/", "/api/v4/nodes/{node}/", 1);
     endpoints().any(|other| other.path == of_node)
 }
 
-/// The part of a request that its handler does not know.
+/// The filtering and paging of a list request that the endpoint's handler does not do itself.
 #[derive(Default)]
-struct Selection {
+struct ListPostFilter {
     /// Fields that an item must have, with their values.
     fields: Vec<(String, String)>,
-    /// A list without pages of its own is cut.
+    /// True if paging is applied to a list whose handler has no paging of its own.
     is_cut: bool,
-    /// The request names a node that has no items, as it does not run.
+    /// True if the request names a node that is not running, so that the list is empty.
     is_empty: bool,
     warnings: Vec<String>,
 }
 
-impl Selection {
-    /// Gives the request the parameters that its handler knows under other names.
-    async fn of(endpoint: &Endpoint, admin: &Admin, request: &mut Request) -> Selection {
-        let mut selection = Selection::default();
+impl ListPostFilter {
+    /// Reads the common list parameters. Parameters that the handler supports under another name are set in the request.
+    async fn from_request(endpoint: &Endpoint, admin: &Admin, request: &mut Request) -> ListPostFilter {
+        let mut selection = ListPostFilter::default();
         let names = request.unknown_filters(endpoint.types.query);
         let fields = (!names.is_empty()).then(|| endpoint.types.item_fields()).flatten();
         for name in names {
             let value = request.query(&name).unwrap_or_default().to_owned();
             let is_field = fields.as_ref().is_some_and(|fields| fields.contains(&name));
             match name.as_str() {
-                // A form sends the fields that were left empty too.
+                // Ignore empty values, because a web form also sends the fields that were left empty.
                 "page" | "limit" | "node" | "topic" if fields.is_some() && value.is_empty() => {}
                 "page" | "limit" if fields.is_some() => {
                     selection.add_paging(endpoint, request, &name, &value)
                 }
-                "node" if is_field => selection.add_node(endpoint, admin, request, &value).await,
-                "node" if fields.is_some() && has_twin_for_one_node(endpoint) => request.set_node(value),
+                "node" if is_field => selection.add_node_filter(endpoint, admin, request, &value).await,
+                "node" if fields.is_some() && has_per_node_path(endpoint) => request.set_node(value),
                 "topic" if is_field => selection.fields.push((name, value)),
                 _ => selection.warn(unknown_filter(&name, endpoint.types.query)),
             }
@@ -94,17 +98,23 @@ impl Selection {
         }
     }
 
-    async fn add_node(&mut self, endpoint: &Endpoint, admin: &Admin, request: &mut Request, name: &str) {
-        let name = match request.node_named(Some(name)) {
+    async fn add_node_filter(
+        &mut self,
+        endpoint: &Endpoint,
+        admin: &Admin,
+        request: &mut Request,
+        name: &str,
+    ) {
+        let name = match request.scope_of_node(Some(name)) {
             Scope::Node(other) => other,
             _ => admin.node.name.clone(),
         };
-        let is_running = admin.node.status().await.running_nodes.contains(&name);
+        let is_running = admin.node.cluster_status().await.running_nodes.contains(&name);
         if !is_running {
             self.warn(format!("{name} is not a running member of this cluster"));
         }
-        // These lists are long, and their handlers can ask one node alone.
-        if endpoint.types.has_pages && has_twin_for_one_node(endpoint) {
+        // Paged lists are long, so let the handler query only the named node, in place of filtering the whole list.
+        if endpoint.types.has_pages && has_per_node_path(endpoint) {
             self.is_empty = !is_running;
             request.set_node(name);
         } else {

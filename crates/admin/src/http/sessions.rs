@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 /// Time without a request after which a session ends. An open page sends requests all the time.
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
-/// Longest time until the next login.
+/// Maximum age of a dashboard session. After it the user must log in again.
 const AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Interval in which a node exchanges its copy of a session that is in use.
+/// Interval at which a node exchanges its copy of an active session with the other nodes.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(30);
-/// Sessions at a time, with those that were logged out. At the limit the longest unused one is forgotten.
+/// Maximum number of sessions, including logged-out ones. At the limit the least recently used session is removed.
 const SESSIONS_MAX: usize = 1_024;
 
 /// A SHA-256 digest.
@@ -30,22 +30,22 @@ pub fn digest(parts: &[&str]) -> Digest {
 
 /// The user of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Owner {
+pub struct SessionOwner {
     pub name: String,
     /// Digest of the session's key and the user's credential: a new password ends the session.
     pub proof: Digest,
 }
 
-/// A session as nodes send it. It has durations, as their clocks may differ.
+/// A dashboard session as nodes exchange it. It has durations in place of times, because their clocks may differ.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SessionCopy {
     /// `None` after the logout.
-    owner: Option<Owner>,
+    owner: Option<SessionOwner>,
     idle_in: Duration,
     ends_in: Duration,
 }
 
-/// The copies of one node, by the digests of their keys.
+/// The dashboard sessions that this node knows, by the digests of their keys.
 #[derive(Default)]
 pub struct Sessions {
     sessions: HashMap<Digest, Session>,
@@ -53,19 +53,19 @@ pub struct Sessions {
 
 struct Session {
     /// `None` after the logout. The entry stays as a tombstone, for nodes that have missed the logout.
-    owner: Option<Owner>,
+    owner: Option<SessionOwner>,
     idle_at: Instant,
     ends_at: Instant,
     exchange_at: Instant,
 }
 
 impl Sessions {
-    pub fn start(&mut self, id: Digest, owner: Owner, now: Instant) {
+    pub fn start(&mut self, id: Digest, owner: SessionOwner, now: Instant) {
         self.merge(id, SessionCopy { owner: Some(owner), idle_in: IDLE_MAX, ends_in: AGE_MAX }, now);
     }
 
-    /// Returns the owner of an open session, and counts a use.
-    pub fn find(&mut self, id: &Digest, now: Instant) -> Option<Owner> {
+    /// Returns the owner of a valid session, and resets its idle timeout.
+    pub fn find(&mut self, id: &Digest, now: Instant) -> Option<SessionOwner> {
         let session =
             self.sessions.get_mut(id).filter(|session| now < session.idle_at.min(session.ends_at))?;
         let owner = session.owner.clone()?;
@@ -79,7 +79,7 @@ impl Sessions {
         }
     }
 
-    /// True once in each interval: the caller then exchanges the session with the other nodes.
+    /// Returns true once per `EXCHANGE_EVERY`. The caller then exchanges the session with the other nodes.
     pub fn take_due_exchange(&mut self, id: &Digest, now: Instant) -> bool {
         let due = self.sessions.get_mut(id).filter(|session| session.exchange_at <= now);
         due.map(|session| session.exchange_at = now + EXCHANGE_EVERY).is_some()
@@ -93,7 +93,7 @@ impl Sessions {
         })
     }
 
-    /// Merges the copy of another node: the latest use counts, and a logout is final.
+    /// Merges another node's copy of a session: the later idle deadline wins, and a logout is final.
     pub fn merge(&mut self, id: Digest, copy: SessionCopy, now: Instant) {
         let (idle_at, ends_at) = (now + copy.idle_in.min(IDLE_MAX), now + copy.ends_in.min(AGE_MAX));
         if let Some(session) = self.sessions.get_mut(&id) {
@@ -116,8 +116,8 @@ mod tests {
 
     const ID: Digest = [7; 32];
 
-    fn joe() -> Owner {
-        Owner { name: "joe".into(), proof: [1; 32] }
+    fn joe() -> SessionOwner {
+        SessionOwner { name: "joe".into(), proof: [1; 32] }
     }
 
     fn started() -> (Sessions, Instant) {

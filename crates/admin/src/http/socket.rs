@@ -28,13 +28,13 @@ const STAGING_NAME: &str = ".ctl.new";
 /// Longest path of a Unix socket: `sun_path` holds 108 bytes, the last one zero.
 const ADDRESS_BYTES_MAX: usize = 107;
 
-/// Connections served at a time. Others wait in the accept queue.
+/// Maximum number of connections that are served at a time. Further connections wait in the accept queue.
 const CONNECTIONS_MAX: usize = 64;
 
-/// Time limit for the head of a request, which includes the pause since the last request.
+/// Time limit for receiving the headers of a request, including the idle time since the last request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 10 });
 
-/// Largest head of a request, in bytes.
+/// Maximum size of the request line and headers, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// Time for requests in progress when the node stops.
@@ -45,7 +45,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ControlSocket {
     listener: UnixListener,
     path: PathBuf,
-    /// The temporary directory with the socket, if `path` is only a file that names this directory.
+    /// The temporary directory that holds the socket, if `path` is only a redirect file with the name of that directory.
     redirect: Option<PathBuf>,
     owner: u32,
 }
@@ -104,7 +104,7 @@ fn listen_in_temporary(redirect_file: &Path) -> io::Result<(StdListener, PathBuf
     Ok((listener?, directory))
 }
 
-/// The directory with the socket, if the data directory has a file in place of the socket.
+/// Returns the directory that holds the socket, if the data directory has a redirect file in place of the socket.
 fn read_redirect(data_dir: &Path) -> Option<PathBuf> {
     let path = data_dir.join(SOCKET_NAME);
     fs::symlink_metadata(&path).ok().filter(fs::Metadata::is_file)?;
@@ -121,11 +121,11 @@ fn listen_in(directory: &Path) -> io::Result<StdListener> {
     }
     match fs::DirBuilder::new().mode(0o700).create(&staging) {
         Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-            return listen_unstaged(directory);
+            return listen_without_staging(directory);
         }
         made => made?,
     }
-    let listener = with_address(&staging, |address| StdListener::bind(address))?;
+    let listener = with_short_socket_path(&staging, |address| StdListener::bind(address))?;
     let staged = staging.join(SOCKET_NAME);
     fs::set_permissions(&staged, fs::Permissions::from_mode(0o600))?;
     fs::rename(&staged, directory.join(SOCKET_NAME))?;
@@ -133,12 +133,12 @@ fn listen_in(directory: &Path) -> io::Result<StdListener> {
     Ok(listener)
 }
 
-/// Creates the socket on a full disk, which has no block for a directory. [`is_allowed`] refuses other users who connect before
-/// the permissions are set.
-fn listen_unstaged(directory: &Path) -> io::Result<StdListener> {
+/// Creates the socket without a staging directory, for which a full disk has no space. [`is_allowed`] refuses other users
+/// who connect before the permissions are set.
+fn listen_without_staging(directory: &Path) -> io::Result<StdListener> {
     let path = directory.join(SOCKET_NAME);
     let _ = fs::remove_file(&path);
-    let listener = with_address(directory, |address| StdListener::bind(address))?;
+    let listener = with_short_socket_path(directory, |address| StdListener::bind(address))?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
     Ok(listener)
 }
@@ -149,12 +149,15 @@ fn listen_unstaged(directory: &Path) -> io::Result<StdListener> {
 /// `NotFound`, `ConnectionRefused`: no node runs there. `PermissionDenied`: the node belongs to another user.
 pub fn connect(data_dir: &Path) -> io::Result<StdStream> {
     let redirect = read_redirect(data_dir);
-    with_address(redirect.as_deref().unwrap_or(data_dir), |address| StdStream::connect(address))
+    with_short_socket_path(redirect.as_deref().unwrap_or(data_dir), |address| StdStream::connect(address))
 }
 
 /// Calls `operation` with a path of the socket that is short enough for a socket address. A long path is replaced by one through
 /// a descriptor of the directory.
-fn with_address<T>(directory: &Path, operation: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+fn with_short_socket_path<T>(
+    directory: &Path,
+    operation: impl FnOnce(&Path) -> io::Result<T>,
+) -> io::Result<T> {
     let path = directory.join(SOCKET_NAME);
     if path.as_os_str().as_bytes().len() <= ADDRESS_BYTES_MAX {
         return operation(&path);
@@ -208,8 +211,8 @@ fn is_allowed(stream: &UnixStream, owner: u32) -> bool {
     stream.peer_cred().is_ok_and(|peer| peer.uid() == owner || peer.uid() == 0)
 }
 
-/// HTTP with limits against callers that send too much or nothing.
-pub(super) fn http1() -> http1::Builder {
+/// Returns an HTTP/1 server configuration with limits against callers that send too much or nothing.
+pub(super) fn limited_http1_builder() -> http1::Builder {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
@@ -219,12 +222,12 @@ pub(super) fn http1() -> http1::Builder {
     http
 }
 
-/// The user of the host at the other end of a connection.
+/// The operating system user at the other end of a Unix socket connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct HostUser(u32);
 
 impl HostUser {
-    /// Returns the name, or the number if the host has no name for it.
+    /// Returns the user name from `/etc/passwd`, or the uid if it has no entry.
     pub fn name(&self) -> String {
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let of_line = |line: &str| {
@@ -242,7 +245,7 @@ async fn serve_connection(stream: UnixStream, router: Router, mut closed: watch:
         user.map(|user| request.extensions_mut().insert(user));
         router.clone().call(request)
     });
-    let connection = http1().serve_connection(TokioIo::new(stream), service);
+    let connection = limited_http1_builder().serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     let result = tokio::select! {
         result = connection.as_mut() => result,

@@ -1,6 +1,6 @@
 //! The load history on disk. Each line is the JSON of a node's name and a part of its timeline, and reading merges the lines.
 //!
-//! All functions block. Appends are not synced: after a power cut the peers have the last steps.
+//! All functions block. Appends are not synced: after a power failure the peers still have the last samples.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -10,18 +10,18 @@ use std::path::{Path, PathBuf};
 use node::atomic_file::write_atomically;
 use parking_lot::Mutex;
 
-use super::{LoadHistory, Timeline, Unsaved};
+use super::{LoadHistory, Timeline, UnsavedChanges};
 
-/// The number is that of the format.
+/// The file name. The number in it is the version of the format.
 const NAME: &str = "load_history.1.jsonl";
-/// The file is compacted when it exceeds twice its compact size by this.
+/// The file is compacted when it is this many bytes larger than twice its size after the last compaction.
 const SLACK_BYTES: u64 = 128 << 10;
 
 pub struct HistoryFile {
     path: PathBuf,
     /// The size after the last compaction.
     compact_bytes: u64,
-    /// The last write has failed, so the file lacks steps.
+    /// True if the last write has failed, so that the file lacks samples.
     has_failed: bool,
 }
 
@@ -32,7 +32,7 @@ impl HistoryFile {
         let lines = File::open(&path).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
         for line in lines.map_while(Result::ok) {
             if let Ok((node, part)) = serde_json::from_slice::<(String, Timeline)>(&line) {
-                history.lock().entry(&node).merge(&part);
+                history.lock().timeline_or_insert(&node).merge(&part);
             }
         }
         HistoryFile { path, compact_bytes: 0, has_failed: false }
@@ -43,8 +43,8 @@ impl HistoryFile {
         let is_long =
             fs::metadata(&self.path).is_ok_and(|file| file.len() > 2 * self.compact_bytes + SLACK_BYTES);
         let mut history = history.lock();
-        let written = match std::mem::replace(&mut history.unsaved, Unsaved::Ticks(Vec::new())) {
-            Unsaved::Ticks(ticks) if !is_long && !self.has_failed => {
+        let written = match std::mem::replace(&mut history.unsaved, UnsavedChanges::Ticks(Vec::new())) {
+            UnsavedChanges::Ticks(ticks) if !is_long && !self.has_failed => {
                 drop(history);
                 self.append(ticks)
             }
@@ -61,20 +61,25 @@ impl HistoryFile {
     }
 
     fn append(&self, ticks: Vec<(String, Timeline)>) -> io::Result<()> {
-        File::options().append(true).create(true).mode(0o600).open(&self.path)?.write_all(&lines(ticks)?)
+        File::options()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(&self.path)?
+            .write_all(&encode_json_lines(ticks)?)
     }
 
     fn replace(&mut self, all: impl IntoIterator<Item = (String, Timeline)>) -> io::Result<()> {
-        let bytes = lines(all)?;
+        let bytes = encode_json_lines(all)?;
         self.compact_bytes = bytes.len() as u64;
-        // A draft must not keep the last space of a full disk.
+        // On failure, delete the temporary file, so that it does not use up the last space of a full disk.
         write_atomically(&self.path, &bytes)
             .inspect_err(|_| drop(fs::remove_file(self.path.with_extension("new"))))
     }
 }
 
-/// The line break comes first, so that a torn line does not spoil the next one.
-fn lines(parts: impl IntoIterator<Item = (String, Timeline)>) -> io::Result<Vec<u8>> {
+/// Encodes timelines as JSON lines. The line break comes first, so that a torn write does not corrupt the next line.
+fn encode_json_lines(parts: impl IntoIterator<Item = (String, Timeline)>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for part in parts {
         bytes.push(b'\n');

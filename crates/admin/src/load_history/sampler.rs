@@ -1,13 +1,13 @@
-//! Turns the gauges and counters of this node into the values of a step.
+//! Turns the gauges and counters of this node into one sample of the load history.
 
 use std::time::{Duration, Instant};
 
 use observe::metrics::Snapshot;
 use platform::histogram::Histogram;
 
-use super::timeline::{NONE, Values};
+use super::timeline::{NONE, SampleValues};
 
-/// The counters at the end of the previous step.
+/// Computes load samples. It holds the counters of the previous sample, from which it derives the rates.
 pub struct Sampler {
     at: Instant,
     processor: Duration,
@@ -20,13 +20,13 @@ impl Sampler {
         Sampler { at, processor: Duration::ZERO, counts: [0; 7], delivery: Histogram::default() }
     }
 
-    /// Ends a step. `processor` is the time that the process has worked since its start.
-    pub fn sample(&mut self, snapshot: &Snapshot, processor: Duration, at: Instant) -> Values {
+    /// Takes a sample. `processor` is the CPU time that the process has used since its start.
+    pub fn sample(&mut self, snapshot: &Snapshot, processor: Duration, at: Instant) -> SampleValues {
         let Snapshot { stats, traffic, gauges, .. } = snapshot;
         let counts = [
             stats.messages_received,
             stats.messages_sent,
-            stats.messages_dropped + stats.delivery_dropped + snapshot.dropped_by_log(),
+            stats.messages_dropped + stats.delivery_dropped + snapshot.dropped_by_raft_log(),
             snapshot.drops.values().sum(),
             traffic.bytes_received,
             traffic.bytes_sent,

@@ -15,7 +15,7 @@ fn at(tick: u32) -> u64 {
 }
 
 fn run(history: &mut LoadHistory, ticks: RangeInclusive<u32>, value: f32) {
-    ticks.for_each(|tick| history.end_step([value; SERIES.len()], at(tick)));
+    ticks.for_each(|tick| history.add_own_sample([value; SERIES.len()], at(tick)));
 }
 
 fn node(name: &str, ticks: RangeInclusive<u32>, value: f32) -> LoadHistory {
@@ -34,9 +34,9 @@ fn rates_are_per_second_and_a_pause_has_no_values() {
         snapshot.latency.observe(Duration::from_millis(2), messages);
         let values =
             sampler.sample(&snapshot, Duration::from_secs(worked), start + Duration::from_secs(10) * tick);
-        history.end_step(values, at(tick) + 100);
+        history.add_own_sample(values, at(tick) + 100);
     }
-    let all = history.own(0, at(5));
+    let all = history.own_samples_since(0, at(5));
     assert_eq!((all.step, all.end), (10_000, at(5)));
     assert_eq!(serde_json::json!(all)["series"]["received"].to_string(), "[10.0,0.0,null,null,20.0]");
     assert_eq!(all.series["bytes_out"].last(), Some(&Some(200.0)));
@@ -44,7 +44,7 @@ fn rates_are_per_second_and_a_pause_has_no_values() {
     assert_eq!(has_delivery, [true, false, false, false, true]);
     assert!(all.series["cpu"][1] > Some(0.0) && all.series.values().all(|values| values.len() == 5));
     for (since, count) in [(at(2), 3), (at(2) + 100, 3), (at(5), 0), (u64::MAX, 0)] {
-        assert_eq!(history.own(since, at(5)).series["cpu"].len(), count, "{since}");
+        assert_eq!(history.own_samples_since(since, at(5)).series["cpu"].len(), count, "{since}");
     }
 }
 
@@ -69,7 +69,7 @@ fn older_steps_are_longer_and_a_week_has_a_fixed_size() {
 #[test]
 fn a_node_and_its_replacement_add_up_and_the_dead_one_stays_for_a_week() {
     let mut history = node("new", 46..=180, 100.0);
-    history.copy("old", &node("old", 1..=45, 100.0).own(0, at(45)), at(180));
+    history.add_peer_samples("old", &node("old", 1..=45, 100.0).own_samples_since(0, at(45)), at(180));
     let later = 6 * DAY.span();
     run(&mut history, later..=later, 1.0);
     let first =
@@ -80,7 +80,7 @@ fn a_node_and_its_replacement_add_up_and_the_dead_one_stays_for_a_week() {
     let last = history.latest().remove(1);
     assert_eq!((last.end, last.series["connections"][0]), (at(45), Some(100.0)));
     assert!(history.nodes["old"].bytes() < 500);
-    history.end_step([1.0; SERIES.len()], at(WEEK.span() + 1));
+    history.add_own_sample([1.0; SERIES.len()], at(WEEK.span() + 1));
     assert_eq!(history.latest().len(), 1);
 }
 
@@ -94,12 +94,13 @@ fn the_answers_of_an_earlier_release_count_once_and_the_peers_have_a_limit() {
     for (end, values) in
         [(at(2), &[1.0, 2.0][..]), (at(3) + 10, &[1.0, 2.0, 3.0]), (at(2), &[2.0]), (at(6) + 2_000, &[4.0])]
     {
-        history.copy("b", &answer(end, values), at(6));
+        history.add_peer_samples("b", &answer(end, values), at(6));
     }
     let copy = history.read(Some("b"), 0, at(6)).remove(0);
     assert_eq!(copy.series["cpu"], [Some(1.0), Some(2.0), Some(3.0), None, None, Some(4.0)]);
     assert_eq!((history.tick_counts(at(6))["b"], copy.series["sessions"][0]), (4, None));
-    (1..NODES_MAX).for_each(|n| history.copy(&n.to_string(), &answer(u64::MAX, &[f64::MAX]), at(7)));
+    (1..NODES_MAX)
+        .for_each(|n| history.add_peer_samples(&n.to_string(), &answer(u64::MAX, &[f64::MAX]), at(7)));
     assert!(history.nodes.len() == NODES_MAX && !history.nodes.contains_key("b"));
     assert_eq!(history.read(None, 0, at(7)).len(), 1);
 }
@@ -117,12 +118,12 @@ fn copies_with_different_gaps_complete_each_other() {
 #[test]
 fn steps_go_on_after_the_clock_has_jumped() {
     let mut history = node("a", 1..=400, 1.0);
-    history.end_step([1.0; SERIES.len()], 5);
+    history.add_own_sample([1.0; SERIES.len()], 5);
     assert_eq!(history.tick_counts(at(400))["a"], 400, "a start in 1970 deletes no long steps");
-    history.end_step([1.0; SERIES.len()], u64::MAX);
+    history.add_own_sample([1.0; SERIES.len()], u64::MAX);
     run(&mut history, 900_000..=900_400, 1.0);
     run(&mut history, 401..=402, 2.0);
-    assert_eq!(history.own(0, at(402)).series["sent"], [Some(2.0); 2]);
+    assert_eq!(history.own_samples_since(0, at(402)).series["sent"], [Some(2.0); 2]);
 }
 
 #[test]

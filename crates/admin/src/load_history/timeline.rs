@@ -1,12 +1,13 @@
 //! The load of one node in three resolutions.
 //!
-//! Time is counted in ticks: tick `n` is the 10 s that end at `n` × 10 s since 1970. So the steps of all nodes have the same bounds.
+//! Time is counted in ticks: tick `n` is the 10 s that end at `n` × 10 s since 1970. So the samples of all nodes are
+//! aligned.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-/// The metrics of a step. Their number and order are part of the format on disk and between nodes.
+/// The metrics of a load sample. Their number and order are part of the format on disk and between nodes.
 pub const SERIES: [&str; 16] = [
     "connections",
     "sessions",
@@ -27,33 +28,34 @@ pub const SERIES: [&str; 16] = [
 ];
 
 /// The values in the order of [`SERIES`].
-pub type Values = [f32; SERIES.len()];
+pub type SampleValues = [f32; SERIES.len()];
 
-/// A value that was not measured. JSON has no NaN.
+/// Marks a value that was not measured. NaN is not used, because JSON cannot represent it.
 pub const NONE: f32 = -1.0;
-/// The limit keeps sums finite, whatever a peer or a damaged file says.
+/// Upper limit for a value. It keeps sums finite, even with invalid data from a peer or a damaged file.
 const VALUE_MAX: f32 = 1e20;
 
-/// A long step has the highest value of these series, and the mean of all others. Neither times nor figures of the whole cluster
-/// add up.
+/// True if a long time bucket stores the maximum of this series in place of the mean. That applies to latencies and
+/// cluster-wide counts, because they cannot be added up.
 fn keeps_peak(series: usize) -> bool {
     matches!(SERIES[series], "topics" | "retained" | "delivery_ms_p50" | "delivery_ms_p99")
 }
 
-/// The time over which a long step is averaged.
+/// The time over which the samples in a long time bucket are averaged.
 #[derive(Clone, Copy)]
-pub enum Mean {
-    /// For sums: a node counts as 0 while it is down. Otherwise a node and its replacement would both count in full.
+pub enum AveragingPeriod {
+    /// The whole bucket, for cluster sums. A node counts as 0 while down, or else it and its replacement would both count
+    /// fully.
     OfStep,
-    /// For a single node, whose load must not seem to fall before a crash.
+    /// Only the time in which the node ran. For a single node, whose load must not seem to fall before a crash.
     OfUptime,
 }
 
-/// A length of steps, and the number of them that is kept.
+/// A resolution of the load history: the length of its time buckets, and the number of buckets that are kept.
 #[derive(Clone, Copy)]
 pub struct Resolution {
     ring: usize,
-    /// Ticks of a step.
+    /// Length of one time bucket, in ticks of 10 s.
     pub ticks: u32,
     steps: u32,
 }
@@ -63,47 +65,47 @@ pub const DAY: Resolution = Resolution { ring: 1, ticks: 30, steps: 288 };
 pub const WEEK: Resolution = Resolution { ring: 2, ticks: 180, steps: 336 };
 
 impl Resolution {
-    /// The ticks of all steps together.
+    /// Returns the time span of all buckets together, in ticks.
     pub const fn span(self) -> u32 {
         self.ticks * self.steps
     }
 
-    /// The number of the step that contains a tick.
-    fn step_of(self, tick: u32) -> u32 {
+    /// Returns the number of the time bucket that contains a tick.
+    fn bucket_of(self, tick: u32) -> u32 {
         tick.div_ceil(self.ticks)
     }
 
-    fn has_expired(self, step: &Step, now: u32) -> bool {
-        step.number.saturating_add(self.steps) <= self.step_of(now)
+    fn has_expired(self, step: &TimeBucket, now: u32) -> bool {
+        step.number.saturating_add(self.steps) <= self.bucket_of(now)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-struct Step {
+struct TimeBucket {
     number: u32,
-    /// The ticks that were measured.
+    /// Number of ticks in this bucket that have a sample.
     ticks: u16,
-    /// Their sums or peaks.
-    values: Values,
+    /// The sum or the maximum of the samples, for each series.
+    values: SampleValues,
 }
 
-/// One ring for each resolution, sorted by time. Time in which the node did not run takes no memory.
+/// The load of one node: a ring buffer for each resolution, sorted by time. Downtime of the node takes no memory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Timeline([VecDeque<Step>; 3]);
+pub struct Timeline([VecDeque<TimeBucket>; 3]);
 
 impl Timeline {
-    /// A timeline that adds one tick to the one into which it is merged.
-    pub fn of_tick(number: u32, values: Values) -> Timeline {
-        Timeline([[Step { number, ticks: 1, values }].into(), VecDeque::new(), VecDeque::new()])
+    /// Returns a timeline with a single sample, to be merged into another timeline.
+    pub fn from_sample(number: u32, values: SampleValues) -> Timeline {
+        Timeline([[TimeBucket { number, ticks: 1, values }].into(), VecDeque::new(), VecDeque::new()])
     }
 
-    /// Counts a tick in all resolutions. Returns false if the tick is known already.
-    pub fn add(&mut self, tick: u32, values: Values) -> bool {
-        if self.step(HOUR, tick).ticks > 0 {
+    /// Adds the sample of a tick to all resolutions. Returns false if the tick has a sample already.
+    pub fn add(&mut self, tick: u32, values: SampleValues) -> bool {
+        if self.bucket_or_insert(HOUR, tick).ticks > 0 {
             return false;
         }
         for resolution in [HOUR, DAY, WEEK] {
-            let step = self.step(resolution, resolution.step_of(tick));
+            let step = self.bucket_or_insert(resolution, resolution.bucket_of(tick));
             step.ticks = step.ticks.saturating_add(1);
             for (series, (all, value)) in step.values.iter_mut().zip(values).enumerate() {
                 if value >= 0.0 {
@@ -115,28 +117,30 @@ impl Timeline {
         true
     }
 
-    /// Completes this timeline by another copy. Of two long steps the one with more ticks wins.
+    /// Merges another copy of this timeline. If both have the same long time bucket, the bucket with more samples wins.
     pub fn merge(&mut self, other: &Timeline) {
         for step in &other.0[HOUR.ring] {
             self.add(step.number, step.values);
         }
         for resolution in [DAY, WEEK] {
             for theirs in &other.0[resolution.ring] {
-                let own = self.step(resolution, theirs.number);
+                let own = self.bucket_or_insert(resolution, theirs.number);
                 if theirs.ticks > own.ticks {
-                    *own =
-                        Step { values: theirs.values.map(|value| value.clamp(NONE, VALUE_MAX)), ..*theirs };
+                    *own = TimeBucket {
+                        values: theirs.values.map(|value| value.clamp(NONE, VALUE_MAX)),
+                        ..*theirs
+                    };
                 }
             }
         }
     }
 
-    /// Forgets the ticks after this one. They exist only if the clock of the node was set back.
-    pub fn rewind(&mut self, tick: u32) {
+    /// Removes the 10 s samples after `tick`. They exist only if the clock of the node was set back.
+    pub fn truncate_after(&mut self, tick: u32) {
         self.0[HOUR.ring].retain(|step| step.number <= tick);
     }
 
-    /// Forgets old steps. The last tick stays, as it tells the state in which a node has ended.
+    /// Removes expired time buckets. The last 10 s sample is kept, because it shows the final state of a stopped node.
     pub fn expire(&mut self, now: u32) {
         for (resolution, kept) in [(HOUR, 1), (DAY, 0), (WEEK, 0)] {
             let ring = &mut self.0[resolution.ring];
@@ -147,25 +151,26 @@ impl Timeline {
     }
 
     /// The last tick and its values.
-    pub fn last(&self) -> Option<(u32, Values)> {
+    pub fn last(&self) -> Option<(u32, SampleValues)> {
         self.0[HOUR.ring].back().map(|step| (step.number, step.values))
     }
 
-    /// The number of measured ticks that a resolution has.
-    pub fn ticks(&self, resolution: Resolution, now: u32) -> u32 {
+    /// Returns the number of 10 s samples in the unexpired buckets of a resolution.
+    pub fn sample_count(&self, resolution: Resolution, now: u32) -> u32 {
         let steps = self.0[resolution.ring].iter().filter(|step| !resolution.has_expired(step, now));
         steps.map(|step| u32::from(step.ticks)).sum()
     }
 
-    /// Returns the tick at which the last step ends, and the values of the steps that end after `since`, the oldest first.
+    /// Returns the tick at which the last bucket ends, and the values of the buckets that end after `since`, the oldest
+    /// first.
     pub fn read(
         &self,
         resolution: Resolution,
-        mean: Mean,
+        mean: AveragingPeriod,
         since: u32,
         now: u32,
-    ) -> Option<(u32, Vec<Values>)> {
-        let is_past = |step: &&Step| step.number <= resolution.step_of(now.saturating_add(1));
+    ) -> Option<(u32, Vec<SampleValues>)> {
+        let is_past = |step: &&TimeBucket| step.number <= resolution.bucket_of(now.saturating_add(1));
         let steps = self.0[resolution.ring].iter().filter(is_past);
         let steps = steps.filter(|step| !resolution.has_expired(step, now));
         let (first, last) = (steps.clone().next()?.number, steps.clone().next_back()?.number);
@@ -176,8 +181,8 @@ impl Timeline {
         for step in steps.filter(|step| step.number > before) {
             let passed = now.saturating_sub((step.number - 1) * resolution.ticks).clamp(1, resolution.ticks);
             let ticks = match mean {
-                Mean::OfStep => passed.max(step.ticks.into()) as f32,
-                Mean::OfUptime => f32::from(step.ticks.max(1)),
+                AveragingPeriod::OfStep => passed.max(step.ticks.into()) as f32,
+                AveragingPeriod::OfUptime => f32::from(step.ticks.max(1)),
             };
             all[(step.number - before - 1) as usize] = std::array::from_fn(|series| {
                 step.values[series] / if keeps_peak(series) { 1.0 } else { ticks }
@@ -186,12 +191,13 @@ impl Timeline {
         Some((last.saturating_mul(resolution.ticks), all))
     }
 
-    /// Finds or inserts a step. A full ring drops its far end, so steps of a wrong clock cannot keep out the right ones.
-    fn step(&mut self, resolution: Resolution, number: u32) -> &mut Step {
+    /// Finds or inserts a bucket. A full ring drops its most distant bucket, so data from a wrong clock cannot block new
+    /// data.
+    fn bucket_or_insert(&mut self, resolution: Resolution, number: u32) -> &mut TimeBucket {
         let ring = &mut self.0[resolution.ring];
-        let find = |ring: &VecDeque<Step>| ring.binary_search_by_key(&number, |step| step.number);
+        let find = |ring: &VecDeque<TimeBucket>| ring.binary_search_by_key(&number, |step| step.number);
         if ring.len() >= resolution.steps as usize && find(ring).is_err() {
-            let distance = |step: Option<&Step>| step.map(|step| step.number.abs_diff(number));
+            let distance = |step: Option<&TimeBucket>| step.map(|step| step.number.abs_diff(number));
             if distance(ring.front()) >= distance(ring.back()) {
                 ring.pop_front();
             } else {
@@ -200,10 +206,10 @@ impl Timeline {
         }
         let index = find(ring).unwrap_or_else(|index| {
             if ring.len() == ring.capacity() {
-                // Doubling would leave a third of a full ring unused.
+                // Grow in small steps: doubling the capacity would leave a third of a full ring unused.
                 ring.reserve_exact(24);
             }
-            ring.insert(index, Step { number, ticks: 0, values: [NONE; SERIES.len()] });
+            ring.insert(index, TimeBucket { number, ticks: 0, values: [NONE; SERIES.len()] });
             index
         });
         &mut ring[index]
@@ -211,6 +217,6 @@ impl Timeline {
 
     #[cfg(test)]
     pub fn bytes(&self) -> usize {
-        self.0.iter().map(|ring| ring.capacity() * size_of::<Step>()).sum()
+        self.0.iter().map(|ring| ring.capacity() * size_of::<TimeBucket>()).sum()
     }
 }

@@ -1,75 +1,90 @@
-//! Changes of the plugins that decide who may connect, publish and subscribe.
+//! Load, unload and reload of the plugins for authentication and authorization (ACL).
 //!
-//! An unload ends no subscription: it is often followed by a load, and a client would not notice its loss.
+//! An unload removes no subscription: a load often follows, and a client would not notice that its subscription is gone.
 
 use auth::Sources;
-use net::tls::psk::Keys;
-use node::control::recheck;
+use net::tls::psk::PreSharedKeys;
+use node::control::recheck_acl;
 use node::shard::message::ShardCommand;
 
-use super::{Change, Plugins, Prepared};
+use super::{PluginChange, Plugins, PreparedChange};
 use crate::access::users;
 use crate::state::Admin;
 
-pub(super) fn back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_back_end<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
     let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
     let sources = admin.node.shared.access_control.prepare_back_ends(&change.after, opened)?;
-    Ok(Box::pin(install(admin, sources)))
+    Ok(Box::pin(install_auth_sources(admin, sources)))
 }
 
-pub(super) fn built_in<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
-    let Change { name, before, after, .. } = change;
-    let sources = sources(admin, change)?;
+pub(super) fn prepare_built_in_auth<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
+    let PluginChange { name, before, after, .. } = change;
+    let sources = auth_sources_for_change(admin, change)?;
     Ok(Box::pin(async move {
-        install(admin, sources).await;
+        install_auth_sources(admin, sources).await;
         if after.modules.plugins.is_on(name) {
             users::update_configured(&admin.node, &before.access.users, &after.access.users).await;
             users::create_configured(&admin.node).await;
-            recheck(&admin.node.shards);
+            recheck_acl(&admin.node.shards);
         }
     }))
 }
 
-pub(super) fn hook_servers<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_hook_servers<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let setup = admin.integration.exhook.prepare(&change.after)?;
-    // These sources know the place of the servers in the order.
-    let sources = sources(admin, change)?;
+    // Rebuild the authentication and ACL sources too, because they hold the position of the hook servers in the chain.
+    let sources = auth_sources_for_change(admin, change)?;
     Ok(Box::pin(async move {
-        install(admin, sources).await;
+        install_auth_sources(admin, sources).await;
         admin.integration.exhook.apply(setup).await;
     }))
 }
 
-pub(super) fn acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_acl_file<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let is_on = change.after.modules.acl_internal;
     if is_on && change.after.access.acl_file.is_none() {
         return Err("no acl_file is set".to_owned());
     }
     let sources = admin.node.shared.access_control.prepare_rules(&change.after)?;
     Ok(Box::pin(async move {
-        install(admin, sources).await;
+        install_auth_sources(admin, sources).await;
         if is_on {
-            recheck(&admin.node.shards);
+            recheck_acl(&admin.node.shards);
         }
     }))
 }
 
-fn sources(admin: &Admin, change: &Change) -> Result<Sources, String> {
+fn auth_sources_for_change(admin: &Admin, change: &PluginChange) -> Result<Sources, String> {
     let with_same_back_ends =
         || admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new());
     change.sources.clone().map_or_else(with_same_back_ends, Ok)
 }
 
-pub(super) async fn install(admin: &Admin, sources: Sources) {
-    // No shard may drop the last reference: the drivers of databases close their connections in a Tokio runtime.
+pub(super) async fn install_auth_sources(admin: &Admin, sources: Sources) {
+    // Keep the old sources, so that no shard drops them last: database drivers need a Tokio runtime to close connections.
     let _old = admin.node.shared.access_control.sources();
-    admin.node.shared.access_control.install(sources);
+    admin.node.shared.access_control.install_sources(sources);
     admin.node.ask_all(ShardCommand::RenewSources).await;
 }
 
-pub(super) fn pre_shared_keys<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_pre_shared_keys<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let listeners = change.after.all_listeners();
     let keyed: Vec<_> =
         listeners.filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.psk.clone()?))).collect();
@@ -77,7 +92,7 @@ pub(super) fn pre_shared_keys<'a>(Plugins { admin, .. }: &'a Plugins, change: &'
         if psk.is_loaded && !psk.file.exists() {
             return Err(format!("{} does not exist", psk.file.display()));
         }
-        Keys::read(psk).map_err(|why| why.to_string())?;
+        PreSharedKeys::read(psk).map_err(|why| why.to_string())?;
     }
     Ok(Box::pin(async move {
         for (listener, psk) in keyed {

@@ -1,76 +1,109 @@
-//! Changes of the plugins and modules for messages, HTTP ports and measurements.
+//! Load, unload and reload of the plugins and modules for messages, HTTP ports and metrics.
 
 use auth::AccountKind;
 use node::settings::broker_settings;
 use node::shard::message::ShardCommand;
 
-use super::{Change, Plugins, Prepared};
+use super::{PluginChange, Plugins, PreparedChange};
 use crate::api::cluster_traces;
 use crate::state::Admin;
 
-/// For a plugin that reads the settings in force by itself.
-pub(super) fn reads_live_settings<'a>(_: &'a Plugins, _: &'a Change) -> Prepared<'a> {
+/// Prepares nothing. For a plugin that reads the current settings by itself.
+pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async {}))
 }
 
-pub(super) fn retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_retainer<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     Ok(Box::pin(async move {
         admin.node.shared.retained.write().set_rules(change.after.retainer.clone());
         configure_shards(admin, change).await;
     }))
 }
 
-pub(super) fn bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
-    let setups = integration::bridge::Bridges::prepare(&change.after).collect::<Result<_, _>>()?;
+pub(super) fn prepare_bridges<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
+    let setups = integration::bridge::Bridges::validate_settings(&change.after).collect::<Result<_, _>>()?;
     Ok(Box::pin(admin.integration.bridges.apply(setups)))
 }
 
-pub(super) fn delayed<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_delayed<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     Ok(Box::pin(async move {
         admin.node.shared.delayed.set_limit(change.after.modules.max_delayed_messages);
         configure_shards(admin, change).await;
     }))
 }
 
-async fn configure_shards(admin: &Admin, change: &Change) {
+async fn configure_shards(admin: &Admin, change: &PluginChange) {
     let settings = Box::new(broker_settings(&change.after));
     admin.node.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
 }
 
-pub(super) fn web_hook<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
-    let setup = integration::web_hook::Setup::new(&change.after.web_hook)?;
+pub(super) fn prepare_web_hook<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
+    let setup = integration::web_hook::WebHookSetup::new(&change.after.web_hook)?;
     Ok(Box::pin(admin.integration.web_hook.apply(setup)))
 }
 
-pub(super) fn measuring<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
-    Ok(Box::pin(async { admin.measurements.apply() }))
+pub(super) fn prepare_measurements<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    _: &'a PluginChange,
+) -> PreparedChange<'a> {
+    Ok(Box::pin(async { admin.measurements.update_observers() }))
 }
 
-pub(super) fn rewrite<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_topic_rewrite<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let observer = admin.integration.rewriter.prepare(&change.after.modules)?;
     Ok(Box::pin(async { admin.integration.rewriter.apply(observer) }))
 }
 
-pub(super) fn subscription<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_auto_subscribe<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let observer = admin.integration.subscriber.prepare(&change.after.modules)?;
     Ok(Box::pin(async { admin.integration.subscriber.apply(observer) }))
 }
 
-pub(super) fn rule_engine<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_rule_engine<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    _: &'a PluginChange,
+) -> PreparedChange<'a> {
     Ok(Box::pin(admin.rules.apply_settings()))
 }
 
-pub(super) fn traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
-    Ok(Box::pin(cluster_traces::apply(admin)))
+pub(super) fn prepare_traces<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    _: &'a PluginChange,
+) -> PreparedChange<'a> {
+    Ok(Box::pin(cluster_traces::update_trace_files(admin)))
 }
 
-pub(super) fn dashboard<'a>(Plugins { admin, router, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_dashboard<'a>(
+    Plugins { admin, router, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let listeners = &change.after.management.listeners;
     admin.http_ports.check(AccountKind::User, listeners)?;
     Ok(Box::pin(admin.http_ports.replace(AccountKind::User, listeners, |kind| router(admin, kind))))
 }
 
-pub(super) fn management<'a>(Plugins { admin, router, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare_management<'a>(
+    Plugins { admin, router, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let settings = &change.after.management;
     admin.http_ports.check(AccountKind::Application, &settings.listeners)?;
     Ok(Box::pin(async move {
@@ -79,7 +112,7 @@ pub(super) fn management<'a>(Plugins { admin, router, .. }: &'a Plugins, change:
             .replace(AccountKind::Application, &settings.listeners, |kind| router(admin, kind))
             .await;
         if change.after.modules.plugins.is_on(change.name) {
-            admin.accounts.create_configured().await;
+            admin.accounts.create_bootstrap_apps().await;
         }
     }))
 }

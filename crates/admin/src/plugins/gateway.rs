@@ -1,14 +1,17 @@
-//! Changes of the plugins for other protocols. Their ports are listeners of the node.
+//! Load, unload and reload of the gateway plugins. Their ports are listeners of the node.
 
 use config::gateways::Kind;
 use node::PreparedSettings;
 use node::control::message::AlarmCommand;
-use node::listeners::NotChanged;
+use node::listeners::ListenerControlError;
 
-use super::{Change, Plugins, Prepared};
+use super::{PluginChange, Plugins, PreparedChange};
 use crate::state::Admin;
 
-pub(super) fn prepare<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn prepare<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
     let Some(gateway) = change.after.gateways.iter().find(|it| it.kind.plugin() == change.name) else {
         return Ok(Box::pin(admin.gateways.apply()));
     };
@@ -21,18 +24,18 @@ pub(super) fn prepare<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change
     }))
 }
 
-/// Binds the ports and reads the certificates for a load, unload or reload. Returns `None` for other plugins.
+/// Binds the ports and reads the certificates for a load, unload or reload of a gateway. `None` for other plugins.
 pub(super) async fn prepare_ports(
     admin: &Admin,
-    change: &Change,
+    change: &PluginChange,
 ) -> Result<Option<PreparedSettings>, String> {
-    let Some(kind) = Kind::of_plugin(change.name) else { return Ok(None) };
+    let Some(kind) = Kind::from_plugin_name(change.name) else { return Ok(None) };
     let node = &admin.node;
     let is_unchanged = |new: &&config::Listener| change.before.all_listeners().any(|old| old == *new);
-    // New settings leave such a listener alone, but its files may be new, or it may still be closed.
+    // Restart listeners whose settings are unchanged too: their certificate files may be new, or they may still be closed.
     for listener in change.after.all_listeners().filter(|it| it.gateway == Some(kind)).filter(is_unchanged) {
         let (id, faults) = (listener.full_name(), node.listeners.faults());
-        if let Err(NotChanged::Failed(why)) = node.listeners.restart(&id, &node.shards).await {
+        if let Err(ListenerControlError::Failed(why)) = node.listeners.restart(&id, &node.shards).await {
             return Err(format!("{id} listener on {}: {why}", listener.address));
         }
         if node.listeners.faults() != faults {

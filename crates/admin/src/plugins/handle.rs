@@ -6,39 +6,39 @@ use tokio::sync::{mpsc, oneshot};
 use crate::settings::history::Edits;
 use crate::settings::report::{Fault, Outcome};
 
-/// Changes that may wait for an earlier one. Further requests wait in their connections.
+/// Maximum number of queued change requests. Further requests wait in their HTTP connections.
 const WAITING_MAX: usize = 16;
 
-/// Requests changes from any thread.
+/// A handle through which any thread can request changes of plugins and settings.
 pub struct PluginsHandle(mpsc::Sender<Request>);
 
 pub enum Request {
-    /// Changes the plugin in a row of the table.
-    Plugin(usize, ModuleChange, oneshot::Sender<ModuleChanged>),
+    /// Loads, unloads or reloads the plugin with this index in the plugin table.
+    Plugin(usize, ModuleChange, oneshot::Sender<ModuleChangeResult>),
     Settings(SettingsJob, oneshot::Sender<Outcome>),
 }
 
-/// The part of one node in a change of settings.
+/// The work that one node does for a change of settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum SettingsJob {
-    /// Reads all files again.
-    Reload(Mode),
-    /// Tries edits of the cluster's values, and changes nothing.
+    /// Reloads all configuration files.
+    Reload(ApplyMode),
+    /// Validates edits of the cluster-wide settings, and changes nothing.
     Check(Edits),
-    /// Applies the cluster's values. Fails if that is not possible for the keys of these edits.
+    /// Applies the cluster-wide settings. Fails if that is not possible for the keys of these edits.
     Confirm(Edits),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Mode {
+pub enum ApplyMode {
     DryRun,
     Apply,
 }
 
-impl From<bool> for Mode {
+impl From<bool> for ApplyMode {
     /// Converts the field `dry_run`.
-    fn from(dry_run: bool) -> Mode {
-        if dry_run { Mode::DryRun } else { Mode::Apply }
+    fn from(dry_run: bool) -> ApplyMode {
+        if dry_run { ApplyMode::DryRun } else { ApplyMode::Apply }
     }
 }
 
@@ -49,18 +49,19 @@ impl PluginsHandle {
         (PluginsHandle(sender), requests)
     }
 
-    /// Returns when the change is in force. It is completed even if the caller gives up.
-    pub async fn change(&self, row: usize, change: ModuleChange) -> ModuleChanged {
+    /// Loads, unloads or reloads a plugin, and waits until that is done. The change completes even if the caller is
+    /// cancelled.
+    pub async fn change(&self, row: usize, change: ModuleChange) -> ModuleChangeResult {
         let (reply, answer) = oneshot::channel();
         let _ = self.0.send(Request::Plugin(row, change, reply)).await;
-        answer.await.unwrap_or_else(|_| ModuleChanged::refused("failed", "the node stops"))
+        answer.await.unwrap_or_else(|_| ModuleChangeResult::refused("failed", "the node stops"))
     }
 
-    /// The same for settings.
-    pub async fn settings(&self, job: SettingsJob) -> Outcome {
+    /// Runs a settings job, and waits until it is done. The job completes even if the caller is cancelled.
+    pub async fn run_settings_job(&self, job: SettingsJob) -> Outcome {
         let (reply, answer) = oneshot::channel();
         let _ = self.0.send(Request::Settings(job, reply)).await;
-        answer.await.unwrap_or_else(|_| Err(Fault::only("the node stops")))
+        answer.await.unwrap_or_else(|_| Err(Fault::single("the node stops")))
     }
 }
 
@@ -71,7 +72,7 @@ pub enum ModuleList {
 }
 
 impl ModuleList {
-    /// The word in paths.
+    /// Returns the name of this list in REST paths.
     pub fn word(self) -> &'static str {
         match self {
             ModuleList::Modules => "modules",
@@ -84,7 +85,7 @@ impl ModuleList {
 pub enum ModuleChange {
     Load,
     Unload,
-    /// Reads its files again.
+    /// Reloads the files of the plugin or module.
     Reload,
 }
 
@@ -95,7 +96,7 @@ impl ModuleChange {
             .find(|c| c.word() == word)
     }
 
-    /// The verb in paths and on the command line.
+    /// Returns the verb for this change in REST paths and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             ModuleChange::Load => "load",
@@ -105,11 +106,11 @@ impl ModuleChange {
     }
 }
 
-/// The result of a change on one node.
+/// The result of a load, unload or reload on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ModuleChanged {
+pub enum ModuleChangeResult {
     Now,
-    /// From nodes of earlier releases only: the change counts from their next start.
+    /// The change takes effect at the node's next start. Only nodes of earlier releases send this.
     AtNextStart,
     /// Nothing has changed. `error` is `not_found`, `already_started`, `not_started` or another word.
     Refused {
@@ -118,8 +119,8 @@ pub enum ModuleChanged {
     },
 }
 
-impl ModuleChanged {
-    pub fn refused(error: &str, message: impl Into<String>) -> ModuleChanged {
-        ModuleChanged::Refused { error: error.to_owned(), message: message.into() }
+impl ModuleChangeResult {
+    pub fn refused(error: &str, message: impl Into<String>) -> ModuleChangeResult {
+        ModuleChangeResult::Refused { error: error.to_owned(), message: message.into() }
     }
 }

@@ -1,35 +1,36 @@
-//! Applies changed files and values of the cluster to this node and its plugins, whole or not at all (ADR 0047).
+//! Applies changed configuration files and cluster-wide settings to this node and its plugins, all or nothing (ADR 0047).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::Sources;
-use config::{BACK_ENDS, ClusterValues, Consequence, Difference, Section, Settings, cluster_values};
+use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, Section, Settings, cluster_values};
 use node::atomic_file::write_atomically;
-use node::control::recheck;
+use node::control::recheck_acl;
 use serde_json::json;
 
-use super::handle::{Mode, SettingsJob};
+use super::handle::{ApplyMode, SettingsJob};
 use super::table::{Plugin, ROWS};
-use super::{Change, Plugins, access, off_thread, switches};
-use crate::settings::history::{Edits, History, between, edited};
-use crate::settings::report::{Fault, Faults, Outcome, Report, lines};
+use super::{PluginChange, Plugins, access, run_blocking, switches};
+use crate::settings::history::{Edits, History, apply_edits, edits_between};
+use crate::settings::report::{Fault, Faults, Outcome, Report, fault_lines};
 
 const ALARM: &str = "settings_not_applied";
 
 impl Plugins {
-    pub(super) async fn perform(&self, job: SettingsJob) -> Outcome {
-        let faults = self.follow_cluster().await;
-        let (applied, wanted) = (self.applied(), History::of_node(&self.admin.node).values());
+    pub(super) async fn run_settings_job(&self, job: SettingsJob) -> Outcome {
+        let faults = self.apply_cluster_values().await;
+        let (applied, wanted) = (self.applied_cluster_values(), History::of_node(&self.admin.node).values());
         match job {
             SettingsJob::Reload(mode) => {
                 let report = self.reconfigure(Section::All, applied, mode).await?;
-                // The values of the cluster may fit the new files.
-                self.follow_cluster().await;
+                // Cluster-wide settings that failed before may be valid with the new files, so try them again.
+                self.apply_cluster_values().await;
                 Ok(report)
             }
             SettingsJob::Check(edits) => {
-                let check = |values| self.reconfigure(Section::None, edited(values, &edits), Mode::DryRun);
+                let check =
+                    |values| self.reconfigure(Section::None, apply_edits(values, &edits), ApplyMode::DryRun);
                 match check(wanted).await {
                     // A value that this node cannot apply must not block all other changes.
                     Err(_) if !faults.is_empty() => check(applied).await,
@@ -43,20 +44,25 @@ impl Plugins {
         }
     }
 
-    fn applied(&self) -> ClusterValues {
+    fn applied_cluster_values(&self) -> ClusterValues {
         self.admin.node.settings().layers.cluster.clone()
     }
 
-    /// Applies the values of the cluster as far as this node can. Returns the faults of the others, which an alarm shows too.
-    pub(super) async fn follow_cluster(&self) -> Faults {
+    /// Applies as many cluster-wide settings as this node can. Returns the errors of the rest, and raises an alarm for them.
+    pub(super) async fn apply_cluster_values(&self) -> Faults {
         let node = &self.admin.node;
         let history = History::of_node(node);
-        let missing = between(&self.applied(), &history.values());
-        let apply =
-            |edits: &Edits| self.reconfigure(Section::None, edited(self.applied(), edits), Mode::Apply);
+        let missing = edits_between(&self.applied_cluster_values(), &history.values());
+        let apply = |edits: &Edits| {
+            self.reconfigure(
+                Section::None,
+                apply_edits(self.applied_cluster_values(), edits),
+                ApplyMode::Apply,
+            )
+        };
         let (mut keys, mut faults) = (Vec::new(), Faults::new());
         if !missing.is_empty() && apply(&missing).await.is_err() {
-            for part in history.independent(missing) {
+            for part in history.split_independent(missing) {
                 if let Err(more) = apply(&part).await {
                     keys.extend(part.into_keys());
                     faults.extend(more);
@@ -65,55 +71,60 @@ impl Plugins {
         }
         let was_behind = self.is_behind.replace(!faults.is_empty());
         if !faults.is_empty() {
-            let reason = lines(&faults).join("; ");
+            let reason = fault_lines(&faults).join("; ");
             let text =
                 format!("This node cannot apply the cluster's values of {}: {reason}", keys.join(", "));
             node.control.update_alarm(ALARM, json!({"settings": keys, "reason": reason}), text);
         } else if was_behind {
-            node.control.deactivate(ALARM);
+            node.control.deactivate_alarm(ALARM);
         }
         faults
     }
 
-    async fn reconfigure(&self, section: Section, cluster: ClusterValues, mode: Mode) -> Outcome {
+    async fn reconfigure(&self, section: Section, cluster: ClusterValues, mode: ApplyMode) -> Outcome {
         let (admin, before) = (&self.admin, self.admin.node.settings());
         let running = before.clone();
-        let read = off_thread(move || Ok(config::reload(&running, &running.modules, section, cluster)));
-        let after = Arc::new(read.await.map_err(Fault::only)?.map_err(Fault::of_files)?);
-        auth::check_plugins(&after).map_err(Fault::only)?;
-        let keys = before.values.differing(&after.values);
+        let read = run_blocking(move || Ok(config::reload(&running, &running.modules, section, cluster)));
+        let after = Arc::new(read.await.map_err(Fault::single)?.map_err(Fault::from_config_problems)?);
+        auth::check_plugins(&after).map_err(Fault::single)?;
+        let keys = before.values.differing_keys(&after.values);
 
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
-        let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::only)?;
-        let change =
-            |name| Change { name, before: before.clone(), after: after.clone(), sources: sources.clone() };
-        let concerned = ROWS.iter().filter(|row| is_concerned(row, &before, &after, &keys));
+        let (sources, of_rules) =
+            self.prepare_sources(&after, &keys, section).await.map_err(Fault::single)?;
+        let change = |name| PluginChange {
+            name,
+            before: before.clone(),
+            after: after.clone(),
+            sources: sources.clone(),
+        };
+        let concerned = ROWS.iter().filter(|row| is_plugin_affected(row, &before, &after, &keys));
         let changes: Vec<_> = concerned.map(|row| (row.prepare, change(row.name))).collect();
         let commits = changes.iter().map(|(prepare, change)| prepare(self, change));
-        let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::only)?;
+        let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::single)?;
 
         let has_new_acl =
             of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
         let report =
             Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
-        if mode == Mode::DryRun {
+        if mode == ApplyMode::DryRun {
             return Ok(report);
         }
         if before.layers.cluster != after.layers.cluster {
-            store(&after).await.map_err(Fault::only)?;
+            save_cluster_values(&after).await.map_err(Fault::single)?;
         }
         admin.accounts.configure(&after.management);
-        // A new `acl_nomatch` must not end subscriptions that the new rules allow, so the rules come first.
+        // Install the ACL rules first: a new `acl_nomatch` must not remove subscriptions that the new rules allow.
         if let Some(sources) = sources {
-            access::install(admin, sources).await;
+            access::install_auth_sources(admin, sources).await;
         }
         of_node.commit().await;
         for commit in commits {
             commit.await;
         }
         if has_new_acl {
-            recheck(&admin.node.shards);
+            recheck_acl(&admin.node.shards);
         }
         for change in &report.changes {
             tracing::info!(name = change.name, old = change.old, new = change.new, effect = ?change.effect, "a setting has changed");
@@ -126,8 +137,8 @@ impl Plugins {
         Ok(report)
     }
 
-    /// Returns the sources of authentication and ACL, and the change of the rules in `acl_file`. New sources empty the caches of all
-    /// clients, so there are none unless they differ.
+    /// Builds the new authentication and ACL sources, and the difference of the rules in `acl_file`. Installing new sources
+    /// clears the ACL caches of all clients, so the sources are `None` if nothing has changed.
     async fn prepare_sources(
         &self,
         after: &Arc<Settings>,
@@ -146,12 +157,16 @@ impl Plugins {
         let mut of_rules = None;
         if section == Section::All || keys.contains("acl_file") {
             let after = after.clone();
-            let read = off_thread(move || access.prepare_rules(&after)).await?;
+            let read = run_blocking(move || access.prepare_rules(&after)).await?;
             let count = |sources: &Sources| Some(format!("{} rules", sources.file_rules().len()));
             if read.file_rules() != sources.file_rules() {
                 let (old, new) = (count(&sources), count(&read));
-                of_rules =
-                    Some(Difference { key: "acl_file".to_owned(), old, new, consequence: Consequence::Live });
+                of_rules = Some(Difference {
+                    key: "acl_file".to_owned(),
+                    old,
+                    new,
+                    consequence: ChangeEffect::Live,
+                });
                 sources.take_file_rules(read);
             }
         }
@@ -161,19 +176,19 @@ impl Plugins {
     }
 }
 
-/// The back ends need no step of their own: they are part of the sources.
-fn is_concerned(plugin: &Plugin, before: &Settings, after: &Settings, keys: &BTreeSet<String>) -> bool {
+/// True if a change of settings affects the plugin. False for authentication back ends, which change with the sources.
+fn is_plugin_affected(plugin: &Plugin, before: &Settings, after: &Settings, keys: &BTreeSet<String>) -> bool {
     let [was_on, is_on] =
         [before, after].map(|settings| switches(plugin.list(), settings).is_on(plugin.name));
     BACK_ENDS.iter().all(|row| row.plugin != plugin.name)
         && (was_on != is_on || (is_on && keys.iter().any(|key| plugin.section.has(key))))
 }
 
-/// Writes the values of the cluster for the next start.
-async fn store(settings: &Settings) -> Result<(), String> {
+/// Writes the cluster-wide settings to disk, for the next start.
+async fn save_cluster_values(settings: &Settings) -> Result<(), String> {
     let file = settings.node.data_dir.join(cluster_values::FILE);
-    let text = cluster_values::text(&settings.layers.cluster);
-    off_thread(move || {
+    let text = cluster_values::format_file(&settings.layers.cluster);
+    run_blocking(move || {
         write_atomically(&file, text.as_bytes())
             .map_err(|error| format!("{} cannot be written: {error}", file.display()))
     })

@@ -1,4 +1,4 @@
-//! The plugins and modules of EMQ X 4.4 that FlockMQ has.
+//! The table of the EMQ X 4.4 plugins and modules that FlockMQ supports.
 
 use std::sync::LazyLock;
 
@@ -6,7 +6,7 @@ use config::BACK_ENDS;
 use config::Section::{self, Prefix};
 
 use super::handle::ModuleList;
-use super::{Change, Plugins, Prepared, access, features, gateway};
+use super::{PluginChange, Plugins, PreparedChange, access, features, gateway};
 
 /// A plugin or a module.
 #[derive(Clone, Copy)]
@@ -17,15 +17,16 @@ pub struct Plugin {
     pub kind: Option<&'static str>,
     /// The settings that a load or reload reads again.
     pub section: Section,
-    pub(super) prepare: Prepare,
+    pub(super) prepare: PrepareFn,
 }
 
-/// The first phase of a load, unload or reload. It changes nothing.
-type Prepare = for<'a> fn(&'a Plugins, &'a Change) -> Prepared<'a>;
+/// A function for the prepare phase of a load, unload or reload. It checks the change, but applies nothing.
+type PrepareFn = for<'a> fn(&'a Plugins, &'a PluginChange) -> PreparedChange<'a>;
 
-/// All plugins, then all modules, each by name.
+/// All plugins sorted by name, followed by all modules sorted by name.
 pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
-    let back_ends = BACK_ENDS.iter().map(|row| plugin(row.plugin, "auth", row.description, access::back_end));
+    let back_ends =
+        BACK_ENDS.iter().map(|row| plugin(row.plugin, "auth", row.description, access::prepare_back_end));
     let mut all: Vec<Plugin> = back_ends.chain(OTHERS.iter().copied()).collect();
     all.sort_by_key(|plugin| (plugin.kind.is_none(), plugin.name));
     all
@@ -33,40 +34,45 @@ pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
 
 #[rustfmt::skip]
 const OTHERS: &[Plugin] = &[
-    plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::built_in),
-    plugin("emqx_bridge_mqtt", "bridge", "Bridges to other MQTT brokers", features::bridges),
-    plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
-    plugin("emqx_exhook", "feature", "Hook servers by gRPC", access::hook_servers),
-    plugin("emqx_management", "feature", "HTTP API for applications", features::management),
-    plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::reads_live_settings),
-    plugin("emqx_psk_file", "feature", "Pre-shared keys", access::pre_shared_keys),
-    plugin("emqx_retainer", "feature", "Retained messages", features::retainer),
-    plugin("emqx_web_hook", "feature", "Events of clients and messages for a web server", features::web_hook),
-    plugin("emqx_rule_engine", "feature", "Rules and their actions", features::rule_engine),
+    plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::prepare_built_in_auth),
+    plugin("emqx_bridge_mqtt", "bridge", "Bridges to other MQTT brokers", features::prepare_bridges),
+    plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::prepare_dashboard),
+    plugin("emqx_exhook", "feature", "Hook servers by gRPC", access::prepare_hook_servers),
+    plugin("emqx_management", "feature", "HTTP API for applications", features::prepare_management),
+    plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::prepare_nothing),
+    plugin("emqx_psk_file", "feature", "Pre-shared keys", access::prepare_pre_shared_keys),
+    plugin("emqx_retainer", "feature", "Retained messages", features::prepare_retainer),
+    plugin("emqx_web_hook", "feature", "Events of clients and messages for a web server", features::prepare_web_hook),
+    plugin("emqx_rule_engine", "feature", "Rules and their actions", features::prepare_rule_engine),
     plugin("emqx_coap", "protocol", "Gateway for CoAP", gateway::prepare),
     plugin("emqx_lwm2m", "protocol", "Gateway for LwM2M", gateway::prepare),
     plugin("emqx_sn", "protocol", "Gateway for MQTT-SN", gateway::prepare),
     plugin("emqx_stomp", "protocol", "Gateway for STOMP", gateway::prepare),
-    module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::acl_file),
-    module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::delayed),
-    module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::reads_live_settings),
-    module("emqx_mod_rewrite", "EMQ X Topic Rewrite Module", Prefix("module.rewrite."), features::rewrite),
-    module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::measuring),
-    module("emqx_mod_subscription", "EMQ X Subscription Module", Prefix("module.subscription."), features::subscription),
-    module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", Section::None, features::measuring),
-    module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::traces),
+    module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::prepare_acl_file),
+    module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::prepare_delayed),
+    module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::prepare_nothing),
+    module("emqx_mod_rewrite", "EMQ X Topic Rewrite Module", Prefix("module.rewrite."), features::prepare_topic_rewrite),
+    module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::prepare_measurements),
+    module("emqx_mod_subscription", "EMQ X Subscription Module", Prefix("module.subscription."), features::prepare_auto_subscribe),
+    module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", Section::None, features::prepare_measurements),
+    module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::prepare_traces),
 ];
 
 const fn plugin(
     name: &'static str,
     kind: &'static str,
     description: &'static str,
-    prepare: Prepare,
+    prepare: PrepareFn,
 ) -> Plugin {
     Plugin { name, description, kind: Some(kind), section: Section::Plugin(name), prepare }
 }
 
-const fn module(name: &'static str, description: &'static str, section: Section, prepare: Prepare) -> Plugin {
+const fn module(
+    name: &'static str,
+    description: &'static str,
+    section: Section,
+    prepare: PrepareFn,
+) -> Plugin {
     Plugin { name, description, kind: None, section, prepare }
 }
 

@@ -14,7 +14,7 @@ use super::silent;
 
 #[derive(Debug)]
 pub enum Answer {
-    /// A change was made.
+    /// The change has succeeded, and there is no data to return.
     Done,
     /// A complete JSON document.
     Json(Vec<u8>),
@@ -23,7 +23,7 @@ pub enum Answer {
     Archive(String, Body),
 }
 
-/// The data of a change that needs no other answer.
+/// The `data` of the answer to a successful change that returns nothing else.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Done {
     /// `ok`.
@@ -82,7 +82,7 @@ impl Answer {
         Ok(Answer::Done.with_warnings(warnings))
     }
 
-    /// Adds `warnings` to a JSON object, if there are any. Other answers have no place for them.
+    /// Adds `warnings` to a JSON answer, if there are any. Text and archive answers are returned unchanged.
     pub fn with_warnings(self, warnings: &[String]) -> Answer {
         let mut body = match self {
             _ if warnings.is_empty() => return self,
@@ -90,7 +90,7 @@ impl Answer {
             Answer::Json(body) if body.len() > 2 && body.ends_with(b"}") => body,
             other => return other,
         };
-        // A list may have many megabytes, so it is not parsed again.
+        // Append to the JSON text: a list may have many megabytes, so it is not parsed again.
         body.pop();
         body.extend(format!(r#","warnings":{}}}"#, serde_json::json!(warnings)).bytes());
         Answer::Json(body)
@@ -101,51 +101,51 @@ impl Answer {
         if is_done { Answer::ok() } else { Err(refusal) }
     }
 
-    /// The response on a port, as in 4.4.
-    pub fn into_classic(self) -> Response {
+    /// Converts the answer into the response for an HTTP port, in the format of EMQ X 4.4.
+    pub fn into_emqx4_response(self) -> Response {
         match self {
             Answer::Done => json_response(StatusCode::OK, br#"{"code":0}"#.to_vec()),
             other => other.into_response(),
         }
     }
 
-    /// `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if the part of a member is missing.
+    /// Returns `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if a member has not answered.
     pub fn data<T: Serialize>(data: &T) -> Result<Answer> {
-        let silent = silent::noted();
+        let silent = silent::recorded_nodes();
         let meta = (!silent.is_empty()).then_some(SilentMeta { silent: &silent });
-        Answer::enveloped(&Envelope { code: 0, data, meta })
+        Answer::from_envelope(&Envelope { code: 0, data, meta })
     }
 
-    /// `{"code":0,"data":[…],"meta":{"silent":[…]}}`.
+    /// Returns items from all nodes as `{"code":0,"data":[…],"meta":{"silent":[…]}}`. `silent` lists the missing members.
     pub fn of_cluster<T: Serialize>(items: &[T]) -> Result<Answer> {
-        Answer::enveloped(&Envelope {
+        Answer::from_envelope(&Envelope {
             code: 0,
             data: &items,
-            meta: Some(SilentMeta { silent: &silent::noted() }),
+            meta: Some(SilentMeta { silent: &silent::recorded_nodes() }),
         })
     }
 
-    /// `{"code":0,"data":[…],"meta":…}`.
+    /// Returns one page of a list as `{"code":0,"data":[…],"meta":…}`.
     pub fn list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::noted();
+        let silent = silent::recorded_nodes();
         let silent = Some(&*silent).filter(|silent| !silent.is_empty());
-        Answer::list_with(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
+        Answer::list_with_meta(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
     }
 
-    /// The same with the names of silent nodes in any case.
+    /// Like [`Answer::list`], but `meta.silent` is present even if all members have answered.
     pub fn cluster_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
         let count = i64::try_from(listing.count).unwrap_or(i64::MAX);
-        Answer::list_with(listing, page, count, Some(&silent::noted()))
+        Answer::list_with_meta(listing, page, count, Some(&silent::recorded_nodes()))
     }
 
-    /// The same for a filtered list on a port: as in 4.4 its count is -1.
+    /// Like [`Answer::list`], but with a count of -1, as EMQ X 4.4 returns for a filtered list.
     pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::noted();
+        let silent = silent::recorded_nodes();
         let silent = Some(&*silent).filter(|silent| !silent.is_empty());
-        Answer::list_with(listing, page, -1, silent)
+        Answer::list_with_meta(listing, page, -1, silent)
     }
 
-    fn list_with<T: Serialize>(
+    fn list_with_meta<T: Serialize>(
         listing: &Listing<T>,
         page: Page,
         count: i64,
@@ -154,10 +154,10 @@ impl Answer {
         let hasnext = page.skip().saturating_add(listing.items.len()) < listing.count
             && (page.limit == 0 || !listing.items.is_empty());
         let meta = PageMeta { page: page.page, limit: page.limit, count, hasnext, silent };
-        Answer::enveloped(&Envelope { code: 0, data: &listing.items, meta: Some(meta) })
+        Answer::from_envelope(&Envelope { code: 0, data: &listing.items, meta: Some(meta) })
     }
 
-    /// One item of each node: a list of rows for the cluster, the item itself for a single node.
+    /// Answers with one item per node: a list of rows if the scope is the cluster, or the item itself for a single node.
     pub fn by_node<T: Serialize, R: Serialize>(
         scope: &Scope,
         mut items: Vec<(String, T)>,
@@ -169,7 +169,7 @@ impl Answer {
         }
     }
 
-    fn enveloped<T: Serialize, M: Serialize>(envelope: &Envelope<'_, T, M>) -> Result<Answer> {
+    fn from_envelope<T: Serialize, M: Serialize>(envelope: &Envelope<'_, T, M>) -> Result<Answer> {
         serde_json::to_vec(envelope).map(Answer::Json).map_err(|error| {
             Refusal::new(Code::Unknown, "failed", format!("the answer cannot be written: {error}"))
         })

@@ -14,10 +14,10 @@ use rawzip::{CompressionMethod, ZipArchiveWriter};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Archives that are written at a time. Each needs a thread.
+/// Limits the number of archives that are written at a time, because each needs a thread.
 static WRITERS: Semaphore = Semaphore::const_new(4);
 
-/// Bytes that are sent at a time.
+/// Size of the chunks in which an archive is sent, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Time limit for a client that does not read.
@@ -25,8 +25,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes the files of an archive, in a thread that may block.
 pub(crate) struct ArchiveWriter {
-    archive: ZipArchiveWriter<BufWriter<PieceWriter>>,
-    /// For answers of the node.
+    archive: ZipArchiveWriter<BufWriter<ChunkWriter>>,
+    /// The runtime on which the blocking thread waits for the replies of nodes.
     pub runtime: Handle,
 }
 
@@ -52,16 +52,16 @@ impl ArchiveWriter {
     }
 }
 
-/// Returns the body with the archive that `write` makes; `None` if too many are written now. After an error the client misses the
-/// end of the body.
-pub(crate) fn archive(
+/// Returns a response body that streams the archive that `write` makes; `None` if too many archives are being written. After
+/// an error the client gets a truncated body.
+pub(crate) fn stream_archive(
     write: impl FnOnce(&mut ArchiveWriter) -> io::Result<()> + Send + 'static,
 ) -> Option<Body> {
     let permit = WRITERS.try_acquire().ok()?;
     let (pieces, body) = mpsc::channel(2);
     let runtime = Handle::current();
     tokio::task::spawn_blocking(move || {
-        let out = PieceWriter { pieces: pieces.clone(), runtime: runtime.clone() };
+        let out = ChunkWriter { pieces: pieces.clone(), runtime: runtime.clone() };
         let archive = ZipArchiveWriter::new(BufWriter::with_capacity(PIECE_BYTES, out));
         let mut writer = ArchiveWriter { archive, runtime };
         let finish = |writer: ArchiveWriter| writer.archive.finish().map_err(io::Error::other)?.flush();
@@ -71,12 +71,12 @@ pub(crate) fn archive(
         }
         drop(permit);
     });
-    Some(Body::new(Pieces(body)))
+    Some(Body::new(ChunkStream(body)))
 }
 
-struct Pieces(mpsc::Receiver<io::Result<Bytes>>);
+struct ChunkStream(mpsc::Receiver<io::Result<Bytes>>);
 
-impl hyper::body::Body for Pieces {
+impl hyper::body::Body for ChunkStream {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -85,13 +85,13 @@ impl hyper::body::Body for Pieces {
     }
 }
 
-/// Sends bytes to a [`Pieces`].
-struct PieceWriter {
+/// A writer that sends its bytes as chunks to a [`ChunkStream`].
+struct ChunkWriter {
     pieces: mpsc::Sender<io::Result<Bytes>>,
     runtime: Handle,
 }
 
-impl Write for PieceWriter {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = async {
             tokio::time::timeout(SEND_TIMEOUT, self.pieces.send(Ok(Bytes::copy_from_slice(bytes)))).await
@@ -117,7 +117,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_files_of_an_archive_can_be_read() {
-        let body = archive(|writer| {
+        let body = stream_archive(|writer| {
             let mut parts = vec!["b\n".repeat(100_000), "a\n".to_owned()];
             writer.add_file("first.log", 1_582_249_658, |_| Ok(parts.pop()))?;
             writer.add_file("empty.log", 1_582_249_658, |_| Ok(None))

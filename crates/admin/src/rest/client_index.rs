@@ -10,87 +10,94 @@ use broker::stats::Gauges;
 use node::Node;
 use node::shard::message::ShardHandle;
 
-use super::paging::Part;
+use super::paging::ListRange;
 
 /// A condition on a client. It must be quick, as it is checked for all clients.
-pub type ClientCondition = Arc<dyn Fn(&broker::ClientFacts<'_>) -> bool + Send + Sync>;
+pub type ClientCondition = Arc<dyn Fn(&broker::ClientListFields<'_>) -> bool + Send + Sync>;
 
-/// Clients that the shards are asked for at a time when all are examined.
+/// Number of clients in one query to the shards, when all clients are examined.
 pub const STEP: usize = 256;
 
-/// The clients that have items in a [`Part`].
+/// The clients whose items are in the requested [`ListRange`] of a list.
 #[derive(Debug, Default)]
-pub struct Selected {
+pub struct SelectedClients {
     /// Number of items in the whole list.
     pub count: usize,
     pub ids: Arc<[Arc<str>]>,
-    /// Number of the first client's items that are before the part.
+    /// Number of the first client's items that are before the requested range.
     pub skip: usize,
 }
 
 /// Client ids, with the number of items that each has in the list.
 type Index = Vec<(Arc<str>, usize)>;
 
-/// The clients of a list.
-pub enum Chosen {
+/// Selects the clients that a list includes.
+pub enum ClientSelector {
     All,
     ClientId(String),
     Matching(ClientCondition),
 }
 
-/// The items of a list.
+/// The kind of item that a list contains: clients or subscriptions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Items {
+pub enum ListItemKind {
     Clients,
     Subscriptions,
 }
 
-impl Items {
-    /// Returns the number of items of a client with so many subscriptions.
-    fn of(self, subscriptions: usize) -> usize {
-        if self == Items::Clients { 1 } else { subscriptions }
+impl ListItemKind {
+    /// Returns the number of list items for a client that has this many subscriptions.
+    fn count_for_client(self, subscriptions: usize) -> usize {
+        if self == ListItemKind::Clients { 1 } else { subscriptions }
     }
 }
 
-/// Selects the clients of this node that have items in a part.
-pub async fn select_clients(node: &Node, chosen: Chosen, items: Items, part: Part) -> Selected {
-    if let Chosen::All = chosen {
-        let count = count(node, items).await;
+/// Selects the clients of this node that have items in the requested range of a list.
+pub async fn select_clients(
+    node: &Node,
+    chosen: ClientSelector,
+    items: ListItemKind,
+    part: ListRange,
+) -> SelectedClients {
+    if let ClientSelector::All = chosen {
+        let count = count_all_items(node, items).await;
         if part.limit == 0 || part.skip >= count {
-            return Selected { count, ..Selected::default() };
+            return SelectedClients { count, ..SelectedClients::default() };
         }
     }
-    let index = index(node, chosen).await;
+    let index = build_client_index(node, chosen).await;
     let selected = tokio::task::spawn_blocking(move || {
-        let mut index: Index =
-            index.into_iter().map(|(id, subscriptions)| (id, items.of(subscriptions))).collect();
-        if items == Items::Clients {
-            sort_part(&mut index, part.skip, part.limit);
+        let mut index: Index = index
+            .into_iter()
+            .map(|(id, subscriptions)| (id, items.count_for_client(subscriptions)))
+            .collect();
+        if items == ListItemKind::Clients {
+            sort_range(&mut index, part.skip, part.limit);
         } else {
             index.sort_unstable();
         }
-        select(&index, part.skip, part.limit)
+        select_range(&index, part.skip, part.limit)
     });
     // The task only fails if the node is stopping.
     selected.await.unwrap_or_default()
 }
 
 /// Returns the number of items of all clients.
-async fn count(node: &Node, items: Items) -> usize {
+async fn count_all_items(node: &Node, items: ListItemKind) -> usize {
     let gauges = node.query(|view| view.gauges()).await;
     let count = |gauges: &Gauges| match items {
-        Items::Clients => gauges.sessions,
-        Items::Subscriptions => gauges.subscriptions,
+        ListItemKind::Clients => gauges.sessions,
+        ListItemKind::Subscriptions => gauges.subscriptions,
     };
     gauges.iter().map(count).sum::<u64>() as usize
 }
 
-/// Returns client ids with the number of their subscriptions. The shards do other work between two parts.
-async fn index(node: &Node, chosen: Chosen) -> Vec<(Arc<str>, usize)> {
+/// Returns client ids with their numbers of subscriptions. The shards scan in batches, and do other work in between.
+async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str>, usize)> {
     let matches: ClientCondition = match chosen {
-        Chosen::All => Arc::new(|_| true),
-        Chosen::Matching(matches) => matches,
-        Chosen::ClientId(id) => {
+        ClientSelector::All => Arc::new(|_| true),
+        ClientSelector::Matching(matches) => matches,
+        ClientSelector::ClientId(id) => {
             let entries = node.query(move |view| view.index_entry(&id)).await;
             return entries.into_iter().flatten().take(1).collect();
         }
@@ -100,7 +107,7 @@ async fn index(node: &Node, chosen: Chosen) -> Vec<(Arc<str>, usize)> {
     while next.iter().any(Option::is_some) {
         let ask = |(shard, next): (&ShardHandle, &Option<u32>)| {
             let (from, matches) = ((*next)?, matches.clone());
-            Some(shard.query(move |view| view.index(from, &*matches)))
+            Some(shard.query(move |view| view.scan_clients(from, &*matches)))
         };
         let asked: Vec<_> = node.shards.iter().zip(&next).map(ask).collect();
         for (next, answer) in next.iter_mut().zip(asked) {
@@ -119,8 +126,8 @@ async fn index(node: &Node, chosen: Chosen) -> Vec<(Arc<str>, usize)> {
     all
 }
 
-/// Sorts an index as far as it is needed for the entries from `skip` on: these are at their final positions, and in order.
-fn sort_part(index: &mut Index, skip: usize, limit: usize) {
+/// Partially sorts an index: only the `limit` entries from `skip` on are sorted and at their final positions.
+fn sort_range(index: &mut Index, skip: usize, limit: usize) {
     if skip >= index.len() {
         return;
     }
@@ -133,7 +140,7 @@ fn sort_part(index: &mut Index, skip: usize, limit: usize) {
     rest[..end].sort_unstable();
 }
 
-fn select(index: &[(Arc<str>, usize)], mut skip: usize, mut limit: usize) -> Selected {
+fn select_range(index: &[(Arc<str>, usize)], mut skip: usize, mut limit: usize) -> SelectedClients {
     let count = index.iter().map(|(_, items)| items).sum();
     let (mut ids, mut skip_in_first) = (Vec::new(), 0);
     for (id, items) in index {
@@ -151,7 +158,7 @@ fn select(index: &[(Arc<str>, usize)], mut skip: usize, mut limit: usize) -> Sel
         skip = 0;
         ids.push(id.clone());
     }
-    Selected { count, ids: ids.into(), skip: skip_in_first }
+    SelectedClients { count, ids: ids.into(), skip: skip_in_first }
 }
 
 #[cfg(test)]
@@ -171,7 +178,7 @@ mod tests {
             (5, 1, "d", 0),
             (6, 5, "", 0),
         ] {
-            let selected = select(&index, skip, limit);
+            let selected = select_range(&index, skip, limit);
             assert_eq!(
                 (selected.ids.concat(), selected.skip),
                 (ids.to_owned(), skip_in_first),
@@ -186,7 +193,7 @@ mod tests {
         let sorted: Index = (0..500).map(|number| (format!("{number:03}").into(), 1)).collect();
         for (skip, limit) in [(0, 10), (100, 1), (490, 100), (499, 1), (500, 5), (0, usize::MAX)] {
             let mut index: Index = (0..500).map(|number| sorted[number * 7 % 500].clone()).collect();
-            sort_part(&mut index, skip, limit);
+            sort_range(&mut index, skip, limit);
             let end = skip.saturating_add(limit).min(500);
             assert_eq!(index.get(skip..end), sorted.get(skip..end), "{skip} {limit}");
         }

@@ -8,7 +8,7 @@ use axum::http::Method;
 use super::answer::Answer;
 use super::refusal::Result;
 use super::request::Request;
-use super::schema::Types;
+use super::schema::EndpointTypes;
 use crate::state::Admin;
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -20,7 +20,7 @@ pub struct Endpoint {
     /// Full sentences for `GET /api/v4` and the reference page.
     pub description: &'static str,
     pub handler: fn(&Arc<Admin>, Request) -> BoxFuture<'_, Result<Answer>>,
-    pub types: Types,
+    pub types: EndpointTypes,
 }
 
 /// A list of endpoints. Each row is `METHOD "path" handler(argument), "description" (Body) -> Answer where ["field"];`. The types are
@@ -32,7 +32,7 @@ macro_rules! endpoint_table {
             path: $path,
             description: $description,
             handler: |admin, request| Box::pin($handler(admin, $($argument,)? request)),
-            types: $crate::rest::schema::Types::of::<$answer>()$(.body::<$body>())?$(.query(&$query))?,
+            types: $crate::rest::schema::EndpointTypes::with_answer::<$answer>()$(.body::<$body>())?$(.query(&$query))?,
         }),*]
     };
 }

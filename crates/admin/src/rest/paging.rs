@@ -9,27 +9,27 @@ use super::request::Scope;
 use super::silent;
 use crate::state::Admin;
 
-/// The requested part of a node's list.
+/// The range of a node's list that a query requests.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Part {
-    /// Number of items before the part.
+pub struct ListRange {
+    /// Number of items before the range.
     pub skip: usize,
     pub limit: usize,
-    /// Limit for the JSON of the items. A single item may be longer.
+    /// Maximum JSON size of the items, in bytes. A single item may be longer.
     pub bytes: usize,
 }
 
-/// A node's answer to the request for a [`Part`].
+/// A node's reply to the query for a [`ListRange`].
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Slice<T> {
+pub struct ListSlice<T> {
     items: Vec<T>,
     /// Number of items in the whole list.
     count: usize,
 }
 
-impl<T: Serialize> Slice<T> {
-    /// Cuts the items off at the part's limit of bytes.
-    pub fn new(mut items: Vec<T>, count: usize, part: Part) -> Slice<T> {
+impl<T: Serialize> ListSlice<T> {
+    /// Creates a reply, and drops the items beyond the byte limit of the range.
+    pub fn new(mut items: Vec<T>, count: usize, part: ListRange) -> ListSlice<T> {
         let mut bytes = 0;
         let fits = |item: &T| {
             let is_below_limit = bytes < part.bytes;
@@ -40,16 +40,16 @@ impl<T: Serialize> Slice<T> {
             let fitting = items.iter().map(fits).take_while(|fits| *fits).count();
             items.truncate(fitting);
         }
-        Slice { items, count }
+        ListSlice { items, count }
     }
 }
 
-/// Collects a page. If the part of a node exceeds [`REPLY_BYTES_MAX`], further queries fetch the rest.
-pub async fn collect<T, Q: Query<Reply = Slice<T>>>(
+/// Collects a page from the nodes. If a node's items exceed [`REPLY_BYTES_MAX`], further queries fetch the rest.
+pub async fn collect_page<T, Q: Query<Reply = ListSlice<T>>>(
     admin: &Admin,
     scope: Scope,
     page: Page,
-    query: impl Fn(Part) -> Q,
+    query: impl Fn(ListRange) -> Q,
 ) -> Result<Listing<T>> {
     let is_cluster = scope == Scope::Cluster;
     let mut listing = Listing { items: Vec::new(), count: 0 };
@@ -58,16 +58,16 @@ pub async fn collect<T, Q: Query<Reply = Slice<T>>>(
         let before = listing.items.len();
         loop {
             let skip = (page.skip() + listing.items.len()).saturating_sub(listing.count);
-            let part = Part { skip, limit: page.limit - listing.items.len(), bytes };
-            let Slice { items, count } = match query::one(admin, Scope::Node(node.clone()), query(part)).await
-            {
-                Err(_) if is_cluster => {
-                    listing.items.truncate(before);
-                    silent::note([node]);
-                    break;
-                }
-                reply => reply?,
-            };
+            let part = ListRange { skip, limit: page.limit - listing.items.len(), bytes };
+            let ListSlice { items, count } =
+                match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
+                    Err(_) if is_cluster => {
+                        listing.items.truncate(before);
+                        silent::record_nodes([node]);
+                        break;
+                    }
+                    reply => reply?,
+                };
             let is_complete = items.is_empty() || skip + items.len() >= count || items.len() == part.limit;
             listing.items.extend(items);
             if is_complete {
@@ -87,7 +87,7 @@ mod tests {
     fn a_slice_ends_at_the_limit_of_bytes_but_has_at_least_one_item() {
         let items = || ["aaaa", "bbbb", "cccc"].map(str::to_owned).to_vec();
         for (bytes, expected) in [(1, 1), (6, 1), (7, 2), (usize::MAX, 3)] {
-            let slice = Slice::new(items(), 9, Part { skip: 0, limit: 9, bytes });
+            let slice = ListSlice::new(items(), 9, ListRange { skip: 0, limit: 9, bytes });
             assert_eq!((slice.items.len(), slice.count), (expected, 9), "{bytes}");
         }
     }

@@ -20,23 +20,23 @@ use crate::state::Admin;
 
 /// Usual time limit for the reply of another node.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
-/// Limit for a reply to another node, in bytes.
+/// Maximum size of a reply to another node, in bytes.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// A query to one node. [`query_table`] implements it.
 pub trait Query: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
-    /// The name in JSON, which is unique among all topics.
+    /// The name of the query in JSON. It is unique among all queries.
     const NAME: &str;
     type Reply: Serialize + DeserializeOwned + Send;
 
-    /// This node's reply.
+    /// Computes this node's reply to the query.
     fn reply(self, admin: &Admin) -> impl Future<Output = Self::Reply> + Send;
 }
 
 /// Declares the queries of a topic, and their list `QUERIES`. Each row is `"Name" Type(field: Type) -> Reply = |admin| reply;`.
 macro_rules! query_table {
     ($($(#[$doc:meta])* $name:literal $query:ident $(($($field:ident: $type:ty),+))? -> $reply:ty = |$admin:pat_param| $body:expr;)*) => {
-        pub(super) const QUERIES: &[$crate::rest::query::Responder] = &[$($crate::rest::query::Responder::of::<$query>()),*];
+        pub(super) const QUERIES: &[$crate::rest::query::Responder] = &[$($crate::rest::query::Responder::for_query::<$query>()),*];
         $(
             $(#[$doc])*
             #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -59,7 +59,7 @@ pub(crate) use query_table;
 /// Replies to one kind of query from other nodes.
 pub struct Responder {
     pub name: &'static str,
-    /// Takes the fields of a query. `None` if they are invalid.
+    /// Computes the encoded reply from the fields of a query. `None` if the fields are invalid.
     pub reply: fn(&Admin, Value) -> BoxFuture<'_, Option<Vec<u8>>>,
     /// Reads the fields of a query, and encodes the query again.
     #[cfg(test)]
@@ -67,7 +67,7 @@ pub struct Responder {
 }
 
 impl Responder {
-    pub const fn of<Q: Query>() -> Responder {
+    pub const fn for_query<Q: Query>() -> Responder {
         Responder {
             name: Q::NAME,
             reply: |admin, fields| {
@@ -116,14 +116,14 @@ pub fn send<Q: Query>(
     }
 }
 
-/// Names of the running nodes in a scope. The answer to the present request names the other members as silent.
+/// Returns the names of the running nodes in a scope. Records stopped members as missing from the current answer.
 pub async fn nodes_in(node: &Node, scope: Scope) -> Vec<String> {
     match scope {
         Scope::ThisNode => vec![node.name.clone()],
         Scope::Node(name) => vec![name],
         Scope::Cluster => {
-            let status = node.status().await;
-            silent::note(status.stopped_nodes);
+            let status = node.cluster_status().await;
+            silent::record_nodes(status.stopped_nodes);
             status.running_nodes
         }
     }
@@ -139,7 +139,7 @@ pub async fn try_all<Q: Query>(
     let is_cluster = scope == Scope::Cluster;
     let outcomes = try_each(admin, nodes_in(&admin.node, scope).await, limit, query).await;
     let checked = outcomes.into_iter().map(|(name, outcome)| match outcome {
-        // A member may leave while it is queried.
+        // Only an error for a single node: in a cluster-wide query, a member may leave while it is queried.
         Some(Err(Cause::NodeNotInCluster)) if !is_cluster => Err(Refusal::node_down(&name)),
         Some(outcome) => Ok((name, outcome)),
         None => Err(Refusal::node_down(&name)),
@@ -147,7 +147,7 @@ pub async fn try_all<Q: Query>(
     checked.collect()
 }
 
-/// Queries these nodes at the same time. An outcome is `None` as for [`send`].
+/// Queries `nodes` at the same time. An outcome is `None` if the node name is invalid or this node stops, as for [`send`].
 pub async fn try_each<Q: Query>(
     admin: &Admin,
     nodes: Vec<String>,
@@ -164,15 +164,15 @@ pub async fn try_each<Q: Query>(
             Some(sent) => sent.await,
         };
         if matches!(&outcome, Some(Err(cause)) if *cause != Cause::NodeNotInCluster) {
-            silent::note([name.clone()]);
+            silent::record_nodes([name.clone()]);
         }
         outcomes.push((name, outcome));
     }
     outcomes
 }
 
-/// Returns the replies of the nodes in a scope, with their names. If the scope is a single node, its silence is an error.
-pub async fn all<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<(String, Q::Reply)>> {
+/// Returns the names and replies of the nodes in a scope. If the scope is a single node, a missing reply is an error.
+pub async fn ask_scope<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<(String, Q::Reply)>> {
     let is_cluster = scope == Scope::Cluster;
     let mut replies = Vec::new();
     for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
@@ -186,13 +186,13 @@ pub async fn all<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<
 }
 
 /// Returns the replies of all running nodes.
-pub async fn cluster<Q: Query>(admin: &Admin, query: Q) -> Result<Vec<Q::Reply>> {
-    Ok(all(admin, Scope::Cluster, query).await?.into_iter().map(|(_, reply)| reply).collect())
+pub async fn ask_cluster<Q: Query>(admin: &Admin, query: Q) -> Result<Vec<Q::Reply>> {
+    Ok(ask_scope(admin, Scope::Cluster, query).await?.into_iter().map(|(_, reply)| reply).collect())
 }
 
 /// Returns the reply of a single node.
-pub async fn one<Q: Query>(admin: &Admin, node: Scope, query: Q) -> Result<Q::Reply> {
-    let reply = all(admin, node, query).await?.pop();
+pub async fn ask_one<Q: Query>(admin: &Admin, node: Scope, query: Q) -> Result<Q::Reply> {
+    let reply = ask_scope(admin, node, query).await?.pop();
     reply.map(|(_, reply)| reply).ok_or_else(|| Refusal::node_down(&admin.node.name))
 }
 
@@ -201,8 +201,8 @@ pub async fn change_client(admin: &Admin, scope: Scope, query: impl Query<Reply 
     Ok(find_client(admin, scope, query, |is_done| *is_done).await?.is_some())
 }
 
-/// Returns the reply of the node that has a client; `None` if no node has it. If a member is down or does not reply this is
-/// unknown, which is an error.
+/// Returns the reply of the node that has a client; `None` if no node has it. If the client is not found and a member is
+/// down or does not reply, the result is an error, because the client may be on that member.
 pub async fn find_client<Q: Query>(
     admin: &Admin,
     scope: Scope,
@@ -210,7 +210,7 @@ pub async fn find_client<Q: Query>(
     has_client: impl Fn(&Q::Reply) -> bool,
 ) -> Result<Option<Q::Reply>> {
     let mut silent =
-        if scope == Scope::Cluster { admin.node.status().await.stopped_nodes } else { Vec::new() };
+        if scope == Scope::Cluster { admin.node.cluster_status().await.stopped_nodes } else { Vec::new() };
     for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
         match outcome {
             Ok(reply) if has_client(&reply) => return Ok(Some(reply)),

@@ -1,8 +1,8 @@
 //! Errors of the API.
 //!
-//! As in 4.4 a refused request is answered with `{"code":N,"message":…}` and status 200. On the Unix socket FlockMQ adds
-//! `error`, one word for programs, and `node`. On the ports `message` is that word, and the answer has no other fields. Only
-//! malformed HTTP requests get a status of 400 or more.
+//! As in 4.4, a refused request is answered with `{"code":N,"message":…}` and status 200. On the Unix socket FlockMQ adds
+//! `error`, a one-word code for programs, and `node`. On the HTTP ports `message` is that word, and the answer has no other
+//! fields. Only malformed HTTP requests get a status of 400 or more.
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
@@ -17,11 +17,11 @@ pub type Result<T> = std::result::Result<T, Refusal>;
 pub enum Code {
     /// Another node did not answer.
     RpcFailed = 101,
-    /// An error without a number of its own.
+    /// A general error, which has no specific error number.
     Unknown = 102,
-    /// An error that has no number in 4.4: the answer on the ports has only the message.
+    /// An error that has no number in 4.4: the answer on the HTTP ports has only the message.
     Unnumbered = 0,
-    /// An error for which the answer on the ports has a word in place of the number, as in the API of traces.
+    /// An error whose `code` on the HTTP ports is a word in place of a number, as in the trace API.
     Word = 1,
     /// A field of the request is missing.
     MissingParameter = 107,
@@ -35,7 +35,7 @@ pub enum Code {
     BadTopic = 115,
     /// The QoS is not 0, 1 or 2.
     BadQos = 116,
-    /// The rule engine has the numbers of HTTP, and sentences on the ports too.
+    /// The rule engine uses HTTP status numbers as codes, and returns full messages on the HTTP ports too.
     BadRequest = 400,
     NotFound = 404,
     /// The test of a resource has failed.
@@ -46,9 +46,9 @@ pub enum Code {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub code: Code,
-    /// One word for programs.
+    /// A one-word error code for programs.
     pub error: String,
-    /// A sentence for people.
+    /// A human-readable error message.
     pub message: String,
     /// The node that the error is about, if it is about one.
     pub node: Option<String>,
@@ -63,14 +63,14 @@ impl Refusal {
     }
 
     /// Adds a field to the answer.
-    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Refusal {
+    pub fn with_field(mut self, name: &'static str, value: impl Into<Value>) -> Refusal {
         self.details.push((name, value.into()));
         self
     }
 
     /// Adds `warnings`, if there are any. They may explain the refusal.
     pub fn with_warnings(self, warnings: &[String]) -> Refusal {
-        if warnings.is_empty() { self } else { self.with("warnings", warnings) }
+        if warnings.is_empty() { self } else { self.with_field("warnings", warnings) }
     }
 
     fn body(&self, mut json: Value) -> Vec<u8> {
@@ -78,14 +78,15 @@ impl Refusal {
         json.to_string().into_bytes()
     }
 
-    /// A refusal with a message of 4.4 and no number.
-    pub fn classic(message: impl Into<String>) -> Refusal {
+    /// Returns an error that has only a message of EMQ X 4.4, and no error number.
+    pub fn emqx4_message(message: impl Into<String>) -> Refusal {
         let message = message.into();
         Refusal::new(Code::Unnumbered, message.clone(), message)
     }
 
-    /// The response on a port, as in 4.4. There, what does not exist can be deleted, and few refusals have a number.
-    pub fn into_classic(self, is_delete: bool) -> Response {
+    /// Converts the error into the 4.4 response for an HTTP port. Deleting a missing object succeeds; few errors have a
+    /// number.
+    pub fn into_emqx4_response(self, is_delete: bool) -> Response {
         let code = self.code as u16;
         let json = match (self.code, self.error.as_str()) {
             (Code::Word, word) => json!({"code": word, "message": self.message}),
@@ -116,7 +117,7 @@ impl Refusal {
         Refusal::new(Code::BadRequest, "bad_parameter", format!("Bad Arguments: {why}"))
     }
 
-    /// The work was cut off, because the node stops.
+    /// Returns the error for work that was aborted because the node is stopping.
     pub fn stopping() -> Refusal {
         Refusal::new(Code::Unknown, "failed", "the node stops")
     }
@@ -149,7 +150,7 @@ impl Refusal {
 }
 
 /// Runs slow work, such as hashing a password, on a thread of its own.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Refusal::stopping())
 }
 

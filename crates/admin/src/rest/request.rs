@@ -15,13 +15,13 @@ use serde_json::value::RawValue;
 use super::page::Page;
 use super::refusal::{Code, Refusal, Result, http_error};
 
-/// The name that stands for the node that answers, in a path. Node names contain an `@`, so none is equal to it.
+/// The node name in a path that means the node that answers. It cannot collide with real names, which contain an `@`.
 const SELF: &str = "self";
 
 /// Time limit for receiving a request's body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Fields of a query that are no filters: pages, and the names that HTTP libraries add to get past caches.
+/// Query parameters that are not filters: those for paging, and the cache-busting names that HTTP libraries add.
 const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
 
 /// The nodes that a request is about.
@@ -35,17 +35,17 @@ pub enum Scope {
     Cluster,
 }
 
-/// Marks a request whose answer must have the exact form of EMQ X 4.4, with the accounts of its port.
+/// Marks a request on an HTTP port, whose answer must have the exact format of EMQ X 4.4. Holds the port's kind of account.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Classic(pub AccountKind);
+pub(crate) struct HttpPortMarker(pub AccountKind);
 
-/// The account of a request on a port, or the user of the host on the Unix socket.
+/// The account name of a request on an HTTP port, or the operating system user on the Unix socket.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AccountName(pub String);
 
 /// True if the answer must have the exact form of EMQ X 4.4.
-pub(crate) fn is_classic(http: &HttpRequest) -> bool {
-    http.extensions().get::<Classic>().is_some()
+pub(crate) fn needs_emqx4_format(http: &HttpRequest) -> bool {
+    http.extensions().get::<HttpPortMarker>().is_some()
 }
 
 /// A request to one endpoint.
@@ -58,34 +58,35 @@ pub(crate) struct Request {
     path: HashMap<String, String>,
     query: HashMap<String, String>,
     body: Bytes,
-    /// The accounts of the port that the request came in by. `None`: the Unix socket.
+    /// The kind of account of the HTTP port that received the request. `None` for the Unix socket.
     pub port: Option<AccountKind>,
-    /// See [`AccountName`].
+    /// The account that sent the request; see [`AccountName`].
     pub account: String,
 }
 
 impl Request {
-    /// Reads an HTTP request. The error is the response to a malformed one.
+    /// Reads an HTTP request. If it is malformed, the error is the response to send.
     pub async fn read(
         http: HttpRequest,
         own_name: String,
         row_limit: usize,
     ) -> std::result::Result<Request, Response> {
-        let port = http.extensions().get::<Classic>().map(|Classic(kind)| *kind);
+        let port = http.extensions().get::<HttpPortMarker>().map(|HttpPortMarker(kind)| *kind);
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let (mut parts, body) = http.into_parts();
         let bad =
             |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) =
             Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
-        let path = with_dots(path, parts.uri.path());
+        let path = unescape_dot_segments(path, parts.uri.path());
         let Query::<Vec<(String, String)>>(query) =
             Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
         let body_selects = port.is_some() && [Method::GET, Method::DELETE].contains(&parts.method);
         let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
         let (status, text) = match tokio::time::timeout(BODY_TIMEOUT, body).await {
             Ok(Ok(body)) => {
-                // On the ports filters may be in the body too, as in 4.4. The first field of a name counts.
+                // On the HTTP ports filters may also be in the body, as in 4.4. If a name occurs twice, its first value
+                // wins.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
                 let query = query.into_iter().chain(in_body).rev().collect();
                 return Ok(Request { own_name, row_limit, path, query, body, port, account });
@@ -96,23 +97,23 @@ impl Request {
         Err(http_error(status, Code::BadParameter, "bad_request", &text))
     }
 
-    /// True on the ports, where clients of EMQ X 4.4 expect its answers. On the Unix socket answers say more.
-    pub fn is_classic(&self) -> bool {
+    /// True on the HTTP ports, where clients expect the answers of EMQ X 4.4. Answers on the Unix socket have more fields.
+    pub fn needs_emqx4_format(&self) -> bool {
         self.port.is_some()
     }
 
-    /// The node in the path. Without one the request is about the whole cluster.
+    /// Returns the node that the path names, or else the whole cluster.
     pub fn scope(&self) -> Scope {
-        self.path.get("node").map_or(Scope::Cluster, |name| self.node_named(Some(name)))
+        self.path.get("node").map_or(Scope::Cluster, |name| self.scope_of_node(Some(name)))
     }
 
-    /// The node in the path, or the one that answers.
-    pub fn one_node(&self) -> Scope {
-        self.node_named(self.path.get("node").map(String::as_str))
+    /// Returns the node that the path names, or else this node.
+    pub fn single_node_scope(&self) -> Scope {
+        self.scope_of_node(self.path.get("node").map(String::as_str))
     }
 
-    /// The node of that name, or the one that answers.
-    pub fn node_named(&self, name: Option<&str>) -> Scope {
+    /// Returns the scope for a node name. `None`, `self` and the node's own name all mean this node.
+    pub fn scope_of_node(&self, name: Option<&str>) -> Scope {
         let other = name.filter(|name| *name != SELF && *name != self.own_name);
         other.map_or(Scope::ThisNode, |name| Scope::Node(name.into()))
     }
@@ -132,8 +133,8 @@ impl Request {
         self.query.get(name).map(String::as_str)
     }
 
-    /// A number in the query string. An empty text is none.
-    pub fn number(&self, name: &str) -> Result<Option<u64>> {
+    /// Parses a number from the query string. An empty value counts as missing.
+    pub fn query_number(&self, name: &str) -> Result<Option<u64>> {
         let parse = |text: &str| {
             let wrong = |_| Refusal::bad_parameter(format!("{name} must be a number, not {text}"));
             text.parse().map_err(wrong)
@@ -141,7 +142,7 @@ impl Request {
         self.query(name).filter(|text| !text.is_empty()).map(parse).transpose()
     }
 
-    /// Returns the fields of the query that are none of these filters, sorted.
+    /// Returns the sorted names of the query parameters that are not in `known`, except those in `NO_FILTERS`.
     pub fn unknown_filters(&self, known: &[&str]) -> Vec<String> {
         let is_unknown =
             |name: &&String| !known.contains(&name.as_str()) && !NO_FILTERS.contains(&name.as_str());
@@ -150,7 +151,7 @@ impl Request {
         names
     }
 
-    /// Refuses a filter that the endpoint does not have. A deletion would take all items for the selected ones.
+    /// Refuses a filter that the endpoint does not support. If a DELETE ignored the filter, it would delete all items.
     pub fn check_filters(&self, known: &[&str]) -> Result<()> {
         let refusal = |name: &String| Err(Refusal::bad_parameter(unknown_filter(name, known)));
         self.unknown_filters(known).first().map_or(Ok(()), refusal)
@@ -161,14 +162,14 @@ impl Request {
         self.query.insert(name.to_owned(), value.to_string());
     }
 
-    /// Makes it a request about one node, as if its path named that node.
+    /// Restricts the request to one node, as if its path named that node.
     pub fn set_node(&mut self, name: String) {
         self.path.insert("node".to_owned(), name);
     }
 
     /// `_page` and `_limit` of the query string.
     pub fn page(&self) -> Result<Page> {
-        self.page_of(self.row_limit)
+        self.page_with_default_limit(self.row_limit)
     }
 
     /// True if the request asks for a part of a list.
@@ -176,17 +177,17 @@ impl Request {
         ["_page", "_limit"].iter().any(|name| self.query(name).is_some_and(|text| !text.is_empty()))
     }
 
-    /// The same with another default for `_limit`.
-    pub fn page_of(&self, limit: usize) -> Result<Page> {
+    /// Returns `_page` and `_limit` of the query string, with `limit` as the default for `_limit`.
+    pub fn page_with_default_limit(&self, limit: usize) -> Result<Page> {
         let is_negative =
             self.query("_page").and_then(|text| text.parse().ok()).is_some_and(i64::is_negative);
-        let page = if is_negative { 0 } else { self.count("_page", 1)? };
-        let limit = self.count("_limit", limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
+        let page = if is_negative { 0 } else { self.query_usize_or("_page", 1)? };
+        let limit = self.query_usize_or("_limit", limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
         Ok(Page { page, limit })
     }
 
-    fn count(&self, name: &str, default: usize) -> Result<usize> {
-        Ok(self.number(name)?.map_or(default, |number| usize::try_from(number).unwrap_or(usize::MAX)))
+    fn query_usize_or(&self, name: &str, default: usize) -> Result<usize> {
+        Ok(self.query_number(name)?.map_or(default, |number| usize::try_from(number).unwrap_or(usize::MAX)))
     }
 
     /// The JSON of the body.
@@ -203,18 +204,18 @@ impl Request {
         })
     }
 
-    /// The body as it came.
+    /// Returns the raw bytes of the body.
     pub fn bytes(&self) -> &[u8] {
         &self.body
     }
 
-    /// The JSON text of a field of the body, in which numbers have all their digits.
+    /// Returns a field of the body as raw JSON text, so that large numbers keep all their digits.
     pub fn raw_field(&self, name: &str) -> Option<Box<RawValue>> {
         let fields = serde_json::from_slice::<HashMap<String, _>>(&with_escaped_white_space(&self.body));
         fields.ok()?.remove(name)?
     }
 
-    /// The items of a body that is a list; `None` if it is one item.
+    /// Returns the items if the body is a JSON array, and otherwise `None`.
     pub fn items(&self) -> Result<Option<Vec<Value>>> {
         Ok(match self.body()? {
             Value::Array(items) => Some(items),
@@ -222,9 +223,9 @@ impl Request {
         })
     }
 
-    /// On the ports, fields may be in the query too, as in 4.4. There they count more than in the body.
+    /// Parses the body. On the HTTP ports, query parameters are added as fields and override those of the body, as in 4.4.
     fn merged_body(&self) -> serde_json::Result<Value> {
-        if !self.is_classic() {
+        if !self.needs_emqx4_format() {
             return serde_json::from_slice(&self.body);
         }
         let body = if self.body.is_empty() {
@@ -247,7 +248,7 @@ pub fn unknown_filter(name: &str, known: &[&str]) -> String {
 
 /// Reads the segments `=.` and `=..` as the names `.` and `..`, which browsers remove from a path even if they are encoded. The name
 /// `=.` itself is written `%3D.`.
-fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap<String, String> {
+fn unescape_dot_segments(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap<String, String> {
     for name in parameters.values_mut() {
         if matches!(name.as_str(), "=." | "=..") && raw_path.split('/').any(|segment| segment == name) {
             name.remove(0);
@@ -256,7 +257,7 @@ fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap
     parameters
 }
 
-/// Returns the fields of a JSON object like those of a query.
+/// Returns the fields of a JSON object as pairs of strings, like query parameters.
 fn fields_as_text(body: &[u8]) -> Vec<(String, String)> {
     let fields: serde_json::Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -284,12 +285,12 @@ fn with_escaped_white_space(json: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Reads a field whose `null` differs from its absence.
+/// Deserializes a field so that an explicit `null` becomes `Some`, and differs from a missing field.
 pub(crate) fn present<'de, D: Deserializer<'de>>(field: D) -> std::result::Result<Option<Value>, D::Error> {
     Value::deserialize(field).map(Some)
 }
 
-/// Reads one item of a list in a body.
-pub(crate) fn item<T: DeserializeOwned>(item: Value) -> Result<T> {
+/// Deserializes one item of a list in a request body.
+pub(crate) fn parse_item<T: DeserializeOwned>(item: Value) -> Result<T> {
     serde_json::from_value(item).map_err(|error| Refusal::bad_parameter(error.to_string()))
 }

@@ -10,21 +10,21 @@ use serde_json::{Map, Value, json};
 use super::answer::{Done, PageMeta, SilentMeta};
 use super::page::Listing;
 
-/// The types of the body and of the answer of an endpoint, and the fields of its query.
-pub struct Types {
+/// The types of the request body and of the answer of an endpoint, and the names of its query parameters.
+pub struct EndpointTypes {
     pub body: Option<fn(&mut SchemaGenerator) -> Schema>,
     pub content: fn(&mut SchemaGenerator) -> Value,
     pub has_pages: bool,
     pub query: &'static [&'static str],
 }
 
-impl Types {
-    pub const fn of<T: Reply>() -> Types {
-        Types { body: None, content: T::content, has_pages: T::HAS_PAGES, query: &[] }
+impl EndpointTypes {
+    pub const fn with_answer<T: AnswerSchema>() -> EndpointTypes {
+        EndpointTypes { body: None, content: T::content, has_pages: T::HAS_PAGES, query: &[] }
     }
 
-    pub const fn body<T: JsonSchema>(self) -> Types {
-        Types { body: Some(SchemaGenerator::subschema_for::<T>), ..self }
+    pub const fn body<T: JsonSchema>(self) -> EndpointTypes {
+        EndpointTypes { body: Some(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
     /// Returns the names of the fields of an item, if the answer is a list.
@@ -35,20 +35,20 @@ impl Types {
         (data["type"] == "array").then(|| fields_of(&data["items"]))
     }
 
-    pub const fn query(self, query: &'static [&'static str]) -> Types {
-        Types { query, ..self }
+    pub const fn query(self, query: &'static [&'static str]) -> EndpointTypes {
+        EndpointTypes { query, ..self }
     }
 }
 
-/// Returns the fields of an object, in any of its forms.
+/// Returns the field names of an object schema, including those of its `anyOf`, `oneOf` and `allOf` variants.
 fn fields_of(schema: &Value) -> Vec<String> {
     let forms = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|word| schema[word].as_array()).flatten();
     let own = schema["properties"].as_object().into_iter().flat_map(Map::keys).cloned();
     own.chain(forms.flat_map(fields_of)).collect()
 }
 
-/// The type of an answer. Types of `data` have this trait by their schema.
-pub trait Reply {
+/// The answer type of an endpoint in the OpenAPI document. Every `JsonSchema` type implements it, as the type of `data`.
+pub trait AnswerSchema {
     /// True if `_page` and `_limit` select a part of the list.
     const HAS_PAGES: bool = false;
 
@@ -56,45 +56,45 @@ pub trait Reply {
     fn content(schemas: &mut SchemaGenerator) -> Value;
 }
 
-impl<T: JsonSchema> Reply for T {
+impl<T: JsonSchema> AnswerSchema for T {
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        let mut content = enveloped(json!({"data": schemas.subschema_for::<T>()}));
-        // It is there only if the part of a member is missing.
+        let mut content = envelope_schema(json!({"data": schemas.subschema_for::<T>()}));
+        // `meta` is optional: it is present only if a member has not answered.
         content["application/json"]["schema"]["anyOf"][0]["properties"]["meta"] =
             json!(schemas.subschema_for::<SilentMeta<'static>>());
         content
     }
 }
 
-impl Reply for Done {
+impl AnswerSchema for Done {
     fn content(_: &mut SchemaGenerator) -> Value {
-        enveloped(json!({}))
+        envelope_schema(json!({}))
     }
 }
 
-impl<T: JsonSchema> Reply for Listing<T> {
+impl<T: JsonSchema> AnswerSchema for Listing<T> {
     const HAS_PAGES: bool = true;
 
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let meta = schemas.subschema_for::<PageMeta<'static>>();
-        enveloped(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
+        envelope_schema(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
     }
 }
 
-/// Items of all running nodes, with the names of the silent members.
+/// An answer with items from all running nodes, and the names of the members that have not answered.
 pub struct OfCluster<T>(PhantomData<T>);
 
-impl<T: JsonSchema> Reply for OfCluster<T> {
+impl<T: JsonSchema> AnswerSchema for OfCluster<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let meta = schemas.subschema_for::<SilentMeta<'static>>();
-        enveloped(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
+        envelope_schema(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
     }
 }
 
-/// `code` and, after some requests, `data`.
-pub struct OrDone<T>(PhantomData<T>);
+/// An answer that always has `code`, and has `data` only for some requests.
+pub struct OptionalData<T>(PhantomData<T>);
 
-impl<T: JsonSchema> Reply for OrDone<T> {
+impl<T: JsonSchema> AnswerSchema for OptionalData<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         content["application/json"]["schema"]["anyOf"][0]["required"] = json!(["code"]);
@@ -103,9 +103,9 @@ impl<T: JsonSchema> Reply for OrDone<T> {
 }
 
 /// An answer that may have `warnings` beside its data.
-pub struct Warned<T>(PhantomData<T>);
+pub struct WithWarnings<T>(PhantomData<T>);
 
-impl<T: Reply> Reply for Warned<T> {
+impl<T: AnswerSchema> AnswerSchema for WithWarnings<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         let properties = &mut content["application/json"]["schema"]["anyOf"][0]["properties"];
@@ -122,7 +122,7 @@ impl<T: Reply> Reply for Warned<T> {
 /// JSON, or plain text if the request asks for it.
 pub struct OrText<T>(PhantomData<T>);
 
-impl<T: JsonSchema> Reply for OrText<T> {
+impl<T: JsonSchema> AnswerSchema for OrText<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         content["text/plain"] = Text::content(schemas)["text/plain"].take();
@@ -130,10 +130,10 @@ impl<T: JsonSchema> Reply for OrText<T> {
     }
 }
 
-/// An answer without `code` and `data`, or a refusal.
-pub struct Bare<T>(PhantomData<T>);
+/// An answer that is not wrapped in `code` and `data`, or an error.
+pub struct Unwrapped<T>(PhantomData<T>);
 
-impl<T: JsonSchema> Reply for Bare<T> {
+impl<T: JsonSchema> AnswerSchema for Unwrapped<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         json!({"application/json": {"schema": {"anyOf": [schemas.subschema_for::<T>(), {"$ref": "#/components/schemas/Refusal"}]}}})
     }
@@ -142,7 +142,7 @@ impl<T: JsonSchema> Reply for Bare<T> {
 /// An answer in plain text.
 pub enum Text {}
 
-impl Reply for Text {
+impl AnswerSchema for Text {
     fn content(_: &mut SchemaGenerator) -> Value {
         json!({"text/plain": {"schema": {"type": "string"}}})
     }
@@ -151,7 +151,7 @@ impl Reply for Text {
 /// A ZIP archive.
 pub enum Archive {}
 
-impl Reply for Archive {
+impl AnswerSchema for Archive {
     fn content(_: &mut SchemaGenerator) -> Value {
         json!({"application/zip": {}})
     }
@@ -175,7 +175,7 @@ impl<T: JsonSchema> JsonSchema for OneOrMore<T> {
     }
 }
 
-/// An object, or `{}` if there is none of that name.
+/// The schema of an answer that is an object, or `{}` if the requested object does not exist.
 pub struct OrNothing<T>(PhantomData<T>);
 
 impl<T: JsonSchema> JsonSchema for OrNothing<T> {
@@ -192,8 +192,8 @@ impl<T: JsonSchema> JsonSchema for OrNothing<T> {
     }
 }
 
-/// The envelope with these fields, or a refusal: both have the status 200.
-pub fn enveloped(fields: Value) -> Value {
+/// Returns the schema of an answer that is either the envelope with these fields or an error. Both have the status 200.
+pub fn envelope_schema(fields: Value) -> Value {
     let mut properties = json!({"code": {"type": "integer", "const": 0}});
     for (name, schema) in fields.as_object().into_iter().flatten() {
         properties[name] = schema.clone();

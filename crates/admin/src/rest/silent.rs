@@ -1,5 +1,5 @@
-//! The members whose part of an answer is missing, because they are down or have not answered. The code that asks other nodes notes
-//! them, and the envelope of the answer names them in `meta.silent`. So no endpoint can forget to.
+//! Tracks the members that are missing from an answer, because they are down or have not replied. The code that queries
+//! other nodes records them, and the answer lists them in `meta.silent`. So no endpoint can forget to report them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -8,17 +8,17 @@ tokio::task_local! {
     static SILENT: RefCell<BTreeSet<String>>;
 }
 
-/// Notes members that are missing in the answer to the present request. Outside a request it does nothing.
-pub fn note(nodes: impl IntoIterator<Item = String>) {
+/// Records members that are missing from the answer to the current request. Outside a request it does nothing.
+pub fn record_nodes(nodes: impl IntoIterator<Item = String>) {
     let _ = SILENT.try_with(|all| all.borrow_mut().extend(nodes));
 }
 
-/// Runs the handler of a request with an empty list.
-pub async fn noting<T>(handler: impl Future<Output = T>) -> T {
+/// Runs the handler of a request with a new, empty list of missing members.
+pub async fn with_node_tracking<T>(handler: impl Future<Output = T>) -> T {
     SILENT.scope(RefCell::default(), handler).await
 }
 
-/// The noted members, sorted.
-pub fn noted() -> Vec<String> {
+/// Returns the sorted names of the members that were recorded as missing in the current request.
+pub fn recorded_nodes() -> Vec<String> {
     SILENT.try_with(|all| all.borrow().iter().cloned().collect()).unwrap_or_default()
 }

@@ -29,10 +29,10 @@ fn action_rows(actions: &[Action]) -> Value {
 }
 
 pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
-    let fields = Fields::of(row, "a rule")?;
+    let fields = Fields::from_json(row, "a rule")?;
     fields.require(&["id", "rawsql", "actions"])?;
     let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
-    fields.rule(Rule {
+    fields.apply_to_rule(Rule {
         id: fields.text("id")?.unwrap_or_default(),
         enabled: true,
         created_at,
@@ -41,10 +41,10 @@ pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
 }
 
 pub fn read_resource(row: &Value, now: u64) -> Result<Resource, String> {
-    let fields = Fields::of(row, "a resource")?;
+    let fields = Fields::from_json(row, "a resource")?;
     fields.require(&["id", "type"])?;
     let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
-    fields.resource(Resource {
+    fields.apply_to_resource(Resource {
         id: fields.text("id")?.unwrap_or_default(),
         created_at,
         ..Resource::default()

@@ -1,5 +1,5 @@
-//! Reads rules and resources from the JSON of requests and exports. Unlike the errors of serde, these name the field and never quote
-//! its value, which may be a secret.
+//! Reads rules and resources from the JSON of requests and exports. Unlike the errors of serde, the errors here name the
+//! field and never quote its value, which may be a secret.
 
 use integration::definition::{Action, Resource, Rule};
 use integration::form::Params;
@@ -7,7 +7,7 @@ use integration::{former, warnings};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-/// The fields of requests, and those of answers, which a client may send back.
+/// The known fields of a rule. They include the fields of answers, because a client may send an answer back.
 const OF_RULE: &[&str] = &[
     "id",
     "rawsql",
@@ -27,16 +27,16 @@ const OF_RESOURCE: &[&str] =
     &["id", "type", "config", "description", "test", "created_at", "status", "warnings"];
 const UNKNOWN_MAX: usize = 10;
 
-/// An object. A field with `null` counts as missing.
+/// The fields of a JSON object, with typed accessors. A field with `null` counts as missing.
 pub struct Fields<'a>(&'a Map<String, Value>);
 
 impl<'a> Fields<'a> {
-    pub fn of(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
+    pub fn from_json(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
         value.as_object().map(Fields).ok_or_else(|| format!("{what} must be a JSON object"))
     }
 
-    /// Returns the rule with the changes of these fields. Its id stays.
-    pub fn rule(&self, rule: Rule) -> Result<Rule, String> {
+    /// Returns `rule` updated with these fields. Its id does not change.
+    pub fn apply_to_rule(&self, rule: Rule) -> Result<Rule, String> {
         Ok(Rule {
             rawsql: self.text("rawsql")?.unwrap_or(rule.rawsql),
             actions: self.actions("actions")?.unwrap_or(rule.actions),
@@ -49,8 +49,8 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Returns the resource with the changes of these fields. Its id stays.
-    pub fn resource(&self, resource: Resource) -> Result<Resource, String> {
+    /// Returns `resource` updated with these fields. Its id does not change.
+    pub fn apply_to_resource(&self, resource: Resource) -> Result<Resource, String> {
         Ok(former::upgrade_resource(Resource {
             type_name: self.text("type")?.unwrap_or(resource.type_name),
             config: self.params("config")?.unwrap_or(resource.config),
@@ -59,12 +59,18 @@ impl<'a> Fields<'a> {
         }))
     }
 
-    /// Returns a warning for each field that a rule or one of its actions does not have.
+    /// Returns a warning for each unknown field in a rule or in one of its actions.
     pub fn unknown_in_rule(&self) -> Vec<String> {
-        let (mut found, mut lists) = (self.unknown(OF_RULE), Vec::from_iter(self.value("actions")));
+        let (mut found, mut lists) =
+            (self.unknown_field_warnings(OF_RULE), Vec::from_iter(self.value("actions")));
         while let Some(list) = lists.pop() {
             for action in list.as_array().into_iter().flatten().filter_map(Value::as_object) {
-                found.extend(Fields(action).unknown(OF_ACTION).iter().map(|text| format!("actions: {text}")));
+                found.extend(
+                    Fields(action)
+                        .unknown_field_warnings(OF_ACTION)
+                        .iter()
+                        .map(|text| format!("actions: {text}")),
+                );
                 lists.extend(action.get("fallbacks"));
             }
         }
@@ -73,12 +79,12 @@ impl<'a> Fields<'a> {
     }
 
     pub fn unknown_in_resource(&self) -> Vec<String> {
-        self.unknown(OF_RESOURCE)
+        self.unknown_field_warnings(OF_RESOURCE)
     }
 
-    fn unknown(&self, known: &[&str]) -> Vec<String> {
+    fn unknown_field_warnings(&self, known: &[&str]) -> Vec<String> {
         let names = self.0.keys().filter(|name| !known.contains(&name.as_str()));
-        names.take(UNKNOWN_MAX).map(|name| warnings::unknown(name, known)).collect()
+        names.take(UNKNOWN_MAX).map(|name| warnings::unknown_name_warning(name, known)).collect()
     }
 
     pub fn require(&self, names: &[&str]) -> Result<(), String> {
@@ -90,7 +96,7 @@ impl<'a> Fields<'a> {
         self.read_or_empty(name, "a text")
     }
 
-    /// A query string has flags as texts.
+    /// Reads a boolean field. The texts `true` and `false` are accepted too, because a query string has only texts.
     pub fn flag(&self, name: &str) -> Result<Option<bool>, String> {
         match self.value(name).and_then(|value| value.as_str()?.parse().ok()) {
             None => self.read(name, "true or false"),
@@ -104,11 +110,11 @@ impl<'a> Fields<'a> {
 
     fn actions(&self, name: &str) -> Result<Option<Vec<Action>>, String> {
         let action = |value: &Value| {
-            let fields = Fields::of(value, "an action")?;
+            let fields = Fields::from_json(value, "an action")?;
             Ok(Action {
                 id: fields.text("id")?.unwrap_or_default(),
                 name: fields.text("name")?.ok_or("the name of an action is missing")?,
-                // An export has `args`.
+                // In an export file the parameters of an action are named `args`.
                 params: fields.params("params")?.or(fields.params("args")?).unwrap_or_default(),
                 fallbacks: fields.actions("fallbacks")?.unwrap_or_default(),
             })
@@ -116,7 +122,7 @@ impl<'a> Fields<'a> {
         self.read::<Vec<Value>>(name, "a JSON array")?.map(|all| all.iter().map(action).collect()).transpose()
     }
 
-    /// Erlang writes an empty text or object as `[]`.
+    /// Reads a field, and takes `[]` as the empty value, because Erlang writes an empty text or object that way.
     fn read_or_empty<T: DeserializeOwned + Default>(
         &self,
         name: &str,

@@ -7,10 +7,10 @@ use auth::DefinitionKind;
 use config::Settings;
 use emqx4::{Data, Record, RuleRows, lenient};
 use integration::catalog;
-use integration::definition::{Resource, Rule, visit};
+use integration::definition::{Resource, Rule, for_each_action_mut};
 use integration::engine::{check_resource, check_rule};
 use integration::environment::Environment;
-use integration::form::{Kind, Params};
+use integration::form::{FieldKind, Params};
 use integration::warnings;
 use node::Node;
 use platform::Clock;
@@ -18,21 +18,21 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::export::{read_resource, read_rule};
-use super::records::{Definition, Table, encode};
+use super::records::{Definition, DefinitionTable, encode};
 use super::store::Tables;
 
-/// One import, with or without a running node.
+/// The state of one import of rules and resources. It works with or without a running node.
 pub struct RuleImport {
     environment: Environment,
-    /// Relative paths start here.
+    /// The base directory for relative paths.
     root: PathBuf,
     now: u64,
-    /// The stored rules and resources, and those that are imported so far.
+    /// The stored rules and resources, together with those that were imported so far.
     known: Tables,
 }
 
 impl RuleImport {
-    /// Uploaded files are below `scratch` while they are checked.
+    /// Creates an import. Uploaded files are stored below `scratch` while they are checked.
     pub fn new(settings: &Settings, scratch: &Path) -> RuleImport {
         let environment = Environment::new(&settings.node.name, scratch);
         RuleImport {
@@ -50,32 +50,33 @@ impl RuleImport {
         self
     }
 
-    /// Turns the rows into records. One that cannot run is named in [`Data::others`], with the cause.
+    /// Converts the rows into records. An invalid rule or resource is listed in [`Data::others`], with the cause.
     pub fn convert(mut self, data: &mut Data) {
         let RuleRows { rules, resources } = std::mem::take(&mut data.rule_rows);
         for row in &resources {
-            let resource = self.resource(row);
+            let resource = self.read_checked_resource(row);
             if let Ok(Resource { id, type_name, config, .. }) = &resource {
-                note_idle(data, "resources", id, type_name, config);
+                report_ignored_params(data, "resources", id, type_name, config);
             }
-            add(data, "resources", row, resource, &mut self.known.resources);
+            add_record_or_error(data, "resources", row, resource, &mut self.known.resources);
         }
         for row in &rules {
-            let rule = self.rule(row);
+            let rule = self.read_checked_rule(row);
             if let Ok(rule) = &rule {
-                rule.all_actions().for_each(|it| note_idle(data, "rules", &rule.id, &it.name, &it.params));
+                rule.all_actions()
+                    .for_each(|it| report_ignored_params(data, "rules", &rule.id, &it.name, &it.params));
             }
-            add(data, "rules", row, rule, &mut self.known.rules);
+            add_record_or_error(data, "rules", row, rule, &mut self.known.rules);
         }
     }
 
-    fn resource(&self, row: &Value) -> Result<Resource, String> {
+    fn read_checked_resource(&self, row: &Value) -> Result<Resource, String> {
         let mut resource = read_resource(row, self.now)?;
         let fields = catalog::resource_type(&resource.type_name)?.fields;
         resource.config.check(fields)?;
-        // A command does not run in the directory of the installation.
+        // Check a copy with absolute file paths, because a command does not run in the installation directory.
         let mut trial = resource.clone();
-        for field in fields.iter().filter(|field| field.kind == Kind::File) {
+        for field in fields.iter().filter(|field| field.kind == FieldKind::File) {
             if let Some(path) = Some(resource.config.text(field.name).trim()).filter(|path| !path.is_empty())
             {
                 trial.config.0.insert(field.name.into(), json!(self.root.join(path).to_string_lossy()));
@@ -84,7 +85,7 @@ impl RuleImport {
         check_resource(&mut trial, &self.environment).map(|()| resource)
     }
 
-    fn rule(&self, row: &Value) -> Result<Rule, String> {
+    fn read_checked_rule(&self, row: &Value) -> Result<Rule, String> {
         let mut rule = read_rule(row, self.now)?;
         match self.known.rules.by_id.get(&rule.id) {
             Some(earlier) => inherit_action_ids(&mut rule, Some(earlier)),
@@ -105,19 +106,19 @@ impl RuleImport {
     }
 }
 
-/// Names the parameters of an action or a resource that have no effect here.
-fn note_idle(data: &mut Data, kind: &str, id: &str, type_name: &str, params: &Params) {
-    for name in warnings::idle_names(type_name, params) {
+/// Reports the parameters of an action or a resource that have no effect in FlockMQ.
+fn report_ignored_params(data: &mut Data, kind: &str, id: &str, type_name: &str, params: &Params) {
+    for name in warnings::ineffective_param_names(type_name, params) {
         data.others.entry(format!("parameters of {kind}")).or_default().insert(format!("{id} ({name})"));
     }
 }
 
-fn add<T: Definition>(
+fn add_record_or_error<T: Definition>(
     data: &mut Data,
     kind: &'static str,
     row: &Value,
     checked: Result<T, String>,
-    table: &mut Table<T>,
+    table: &mut DefinitionTable<T>,
 ) {
     let id = row["id"].as_str().unwrap_or("without an id");
     match checked.and_then(|definition| Ok((encode(&definition, table.count_without(id))?, definition))) {
@@ -128,30 +129,31 @@ fn add<T: Definition>(
             table.by_id.insert(id.to_owned(), definition);
         }
         Err(why) => {
-            // An export may have many unknown types, and each error would list all known ones.
+            // Cut the list of known types from the error, because an export may have many unknown types.
             let why = why.split(catalog::BEFORE_KNOWN).next().unwrap_or_default();
             data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"));
         }
     }
 }
 
-/// Names the actions of a rule. An id of the earlier rule counts only for the same type, as the records in its buffer were
-/// made for that. A new id counts only for an action that inherits none, so that it drops no records.
+/// Assigns the ids of a rule's actions. An id from the earlier rule is kept only for the same action type, because the
+/// records in its buffer were made for that type. A new id is used only if the action inherits none, so that no records are
+/// dropped.
 pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     let (mut taken, mut wanted) = (BTreeSet::new(), Vec::new());
-    visit(&mut rule.actions, &mut |new| {
-        wanted.push((new.has_own_name() && is_word(&new.id)).then(|| new.id.clone()));
+    for_each_action_mut(&mut rule.actions, &mut |new| {
+        wanted.push((new.has_user_chosen_id() && is_valid_action_id(&new.id)).then(|| new.id.clone()));
         let mut known = earlier.into_iter().flat_map(Rule::all_actions);
         let is_known = known.any(|old| (&old.id, &old.name) == (&new.id, &new.name));
         if !is_known || !taken.insert(new.id.clone()) {
             new.id.clear();
         }
     });
-    rule.name_actions(earlier);
+    rule.assign_action_ids(earlier);
     let mut used: BTreeSet<_> =
         earlier.into_iter().flat_map(Rule::all_actions).map(|old| old.id.clone()).collect();
     let mut wanted = wanted.into_iter();
-    visit(&mut rule.actions, &mut |new| {
+    for_each_action_mut(&mut rule.actions, &mut |new| {
         if let Some(id) = wanted.next().flatten()
             && !used.contains(&new.id)
             && used.insert(id.clone())
@@ -161,16 +163,16 @@ pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     });
 }
 
-fn is_word(id: &str) -> bool {
+fn is_valid_action_id(id: &str) -> bool {
     (1..=64).contains(&id.len())
         && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
-/// Replaces ids that are missing, repeated or no plain words. Nodes that import the same file choose the same ids.
+/// Replaces action ids that are missing, repeated or invalid. Nodes that import the same file choose the same ids.
 fn repair_action_ids(rule: &mut Rule) {
     let mut taken = BTreeSet::new();
-    visit(&mut rule.actions, &mut |action| {
-        if !is_word(&action.id) || taken.contains(&action.id) {
+    for_each_action_mut(&mut rule.actions, &mut |action| {
+        if !is_valid_action_id(&action.id) || taken.contains(&action.id) {
             action.id =
                 format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
         }

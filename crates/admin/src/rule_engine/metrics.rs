@@ -11,55 +11,57 @@ use node::Node;
 use observe::metrics::Kind::{self, Counter, Gauge, Histogram};
 use observe::metrics::{Labels, Metric, Values};
 
-/// Name, kind, help, and the value.
-type Row<T> = (&'static str, Kind, &'static str, fn(&T) -> Values);
+/// The definition of a metric: its name, kind and help text, and a function that reads its value.
+type MetricDefinition<T> = (&'static str, Kind, &'static str, fn(&T) -> Values);
 
 #[rustfmt::skip]
-const OF_RULES: &[Row<RuleMetrics>] = &[
-    ("rule.matched", Counter, "Messages and events that fit FROM.", |it| one(it.matched)),
-    ("rule.passed", Counter, "Runs with a result.", |it| one(it.passed)),
-    ("rule.no_result", Counter, "Runs without a result.", |it| one(it.no_result)),
-    ("rule.exception", Counter, "Runs that ended with an error.", |it| one(it.exception)),
+const OF_RULES: &[MetricDefinition<RuleMetrics>] = &[
+    ("rule.matched", Counter, "Messages and events that fit FROM.", |it| single_value(it.matched)),
+    ("rule.passed", Counter, "Runs with a result.", |it| single_value(it.passed)),
+    ("rule.no_result", Counter, "Runs without a result.", |it| single_value(it.no_result)),
+    ("rule.exception", Counter, "Runs that ended with an error.", |it| single_value(it.exception)),
 ];
 
 #[rustfmt::skip]
-const OF_ACTIONS: &[Row<ActionMetrics>] = &[
-    ("action.taken", Counter, "Results that the action got.", |it| one(it.taken)),
-    ("action.success", Counter, "Results that were published, or that the receiver has.", |it| one(it.queue.success)),
-    ("action.failed", Counter, "Results that were invalid, rejected or dropped.", |it| one(it.queue.failed)),
+const OF_ACTIONS: &[MetricDefinition<ActionMetrics>] = &[
+    ("action.taken", Counter, "Results that the action got.", |it| single_value(it.taken)),
+    ("action.success", Counter, "Results that were published, or that the receiver has.", |it| single_value(it.queue.success)),
+    ("action.failed", Counter, "Results that were invalid, rejected or dropped.", |it| single_value(it.queue.failed)),
 ];
 
-const OF_RESOURCES: &[Row<ResourceStatus>] =
-    &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| one(it.is_alive.into()))];
+const OF_RESOURCES: &[MetricDefinition<ResourceStatus>] =
+    &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| {
+        single_value(it.is_alive.into())
+    })];
 
 #[rustfmt::skip]
-const OF_SOURCES: &[Row<SourceMetrics>] = &[
-    ("source.active", Gauge, "1 if this node takes the messages of the source.", |it| one(it.is_active.into())),
-    ("source.published", Counter, "Messages that were published and are safe.", |it| one(it.published)),
-    ("source.waiting", Gauge, "Messages that were received and are not safe yet.", |it| one(it.waiting)),
-    ("source.skipped", Counter, "Messages that would loop, or are outdated.", |it| one(it.skipped)),
-    ("source.failed", Counter, "Messages that were dropped because they cannot be published.", |it| one(it.failed)),
+const OF_SOURCES: &[MetricDefinition<SourceMetrics>] = &[
+    ("source.active", Gauge, "1 if this node takes the messages of the source.", |it| single_value(it.is_active.into())),
+    ("source.published", Counter, "Messages that were published and are safe.", |it| single_value(it.published)),
+    ("source.waiting", Gauge, "Messages that were received and are not safe yet.", |it| single_value(it.waiting)),
+    ("source.skipped", Counter, "Messages that would loop, or are outdated.", |it| single_value(it.skipped)),
+    ("source.failed", Counter, "Messages that were dropped because they cannot be published.", |it| single_value(it.failed)),
 ];
 
 #[rustfmt::skip]
-const OF_BUFFERS: &[Row<QueueMetrics>] = &[
-    ("buffer.success", Counter, "Records that the receiver has taken.", |it| one(it.success)),
-    ("buffer.failed", Counter, "Records that were rejected or dropped.", |it| one(it.failed)),
-    ("buffer.retried", Counter, "Failed attempts after which the record was kept.", |it| one(it.retried)),
-    ("buffer.dropped", Counter, "Records lost to a full buffer, their time to live or a damaged file.", |it| one(it.dropped)),
-    ("buffer.queued", Gauge, "Records that wait or are in flight.", |it| one(it.queued)),
-    ("buffer.queued_bytes", Gauge, "Bytes of the queued records.", |it| one(it.queued_bytes)),
-    ("buffer.max_bytes", Gauge, "Limit of these bytes.", |it| one(it.max_bytes)),
-    ("buffer.failing", Gauge, "1 while records wait and attempts fail.", |it| one(it.is_failing.into())),
+const OF_BUFFERS: &[MetricDefinition<QueueMetrics>] = &[
+    ("buffer.success", Counter, "Records that the receiver has taken.", |it| single_value(it.success)),
+    ("buffer.failed", Counter, "Records that were rejected or dropped.", |it| single_value(it.failed)),
+    ("buffer.retried", Counter, "Failed attempts after which the record was kept.", |it| single_value(it.retried)),
+    ("buffer.dropped", Counter, "Records lost to a full buffer, their time to live or a damaged file.", |it| single_value(it.dropped)),
+    ("buffer.queued", Gauge, "Records that wait or are in flight.", |it| single_value(it.queued)),
+    ("buffer.queued_bytes", Gauge, "Bytes of the queued records.", |it| single_value(it.queued_bytes)),
+    ("buffer.max_bytes", Gauge, "Limit of these bytes.", |it| single_value(it.max_bytes)),
+    ("buffer.failing", Gauge, "1 while records wait and attempts fail.", |it| single_value(it.is_failing.into())),
     ("buffer.oldest_seconds", Gauge, "Age of the oldest queued record.", |it| Values::One(seconds(it.oldest_ms))),
-    ("buffer.dead_letters", Gauge, "Rejected records that are kept.", |it| one(it.dead_letters)),
-    ("buffer.dead_letter_bytes", Gauge, "Bytes of the dead letters in the Raft log.", |it| one(it.dead_letter_bytes)),
-    ("buffer.max_dead_letter_bytes", Gauge, "Limit of the dead letters in the Raft log.", |it| one(it.max_dead_letter_bytes)),
-    ("buffer.not_utf8", Counter, "Records in which U+FFFD has replaced bytes that are not UTF-8.", |it| one(it.not_utf8)),
-    ("buffer.delay_seconds", Histogram, "Time from the creation of a record to its delivery.", delays),
+    ("buffer.dead_letters", Gauge, "Rejected records that are kept.", |it| single_value(it.dead_letters)),
+    ("buffer.dead_letter_bytes", Gauge, "Bytes of the dead letters in the Raft log.", |it| single_value(it.dead_letter_bytes)),
+    ("buffer.max_dead_letter_bytes", Gauge, "Limit of the dead letters in the Raft log.", |it| single_value(it.max_dead_letter_bytes)),
+    ("buffer.not_utf8", Counter, "Records in which U+FFFD has replaced bytes that are not UTF-8.", |it| single_value(it.not_utf8)),
+    ("buffer.delay_seconds", Histogram, "Time from the creation of a record to its delivery.", delay_histogram),
 ];
 
-/// The state of this node at one moment.
+/// A snapshot of the metrics of this node's rules, actions, resources, sources and buffers.
 #[derive(Default)]
 pub struct Snapshot {
     rules: Vec<(Labels, RuleMetrics)>,
@@ -93,19 +95,19 @@ impl Snapshot {
     }
 }
 
-fn series<T>(rows: &[Row<T>], items: &[(Labels, T)]) -> impl Iterator<Item = Metric> {
+fn series<T>(rows: &[MetricDefinition<T>], items: &[(Labels, T)]) -> impl Iterator<Item = Metric> {
     rows.iter().map(|&(name, kind, help, value)| {
         let values = items.iter().map(|(labels, item)| (labels.clone(), value(item)));
         Metric::new(name, kind, help, Values::Series(values.collect()))
     })
 }
 
-fn delays(QueueMetrics { delay, .. }: &QueueMetrics) -> Values {
+fn delay_histogram(QueueMetrics { delay, .. }: &QueueMetrics) -> Values {
     static BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DELAY_BOUNDS_MS.map(seconds).into());
     Values::Histogram { bounds: &BOUNDS, counts: delay.counts.clone(), sum: seconds(delay.sum_ms) }
 }
 
-fn one(count: u64) -> Values {
+fn single_value(count: u64) -> Values {
     Values::One(count as f64)
 }
 

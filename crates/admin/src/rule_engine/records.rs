@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// The number of the stored format. A node ignores a record with another one.
+/// The version of the stored format. A node ignores a record with another version.
 const FORMAT: u64 = 1;
 const ID_BYTES_MAX: usize = 256;
 
@@ -18,7 +18,7 @@ const ID_BYTES_MAX: usize = 256;
 pub trait Definition: Clone + Serialize + DeserializeOwned {
     const KIND: DefinitionKind;
     const COUNT_MAX: usize;
-    /// The limit for the JSON of one.
+    /// Maximum JSON size of one rule or resource, in bytes.
     const BYTES_MAX: usize;
 
     fn id(&self) -> &str;
@@ -37,7 +37,7 @@ impl Definition for Rule {
 impl Definition for Resource {
     const KIND: DefinitionKind = DefinitionKind::Resource;
     const COUNT_MAX: usize = 1_000;
-    /// An uploaded bundle of all public certificate authorities fits.
+    /// Large enough for an uploaded bundle of all public certificate authorities.
     const BYTES_MAX: usize = 512 << 10;
 
     fn id(&self) -> &str {
@@ -45,10 +45,10 @@ impl Definition for Resource {
     }
 }
 
-/// Returns the value of a record. `others` is the number of the other ones of its kind.
+/// Encodes a rule or resource as the value of a record. `others` is the number of other records of the same kind.
 ///
 /// # Errors
-/// The limit that it exceeds.
+/// A text that names the limit that the rule or resource exceeds.
 pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, String> {
     let (id, kind) = (definition.id(), T::KIND.word());
     if id.is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) {
@@ -62,7 +62,7 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     if record.to_string().len() > T::BYTES_MAX {
         return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
     }
-    // The reader limits the depth of JSON, and an export adds some levels.
+    // The JSON parser limits the nesting depth. Test with four more levels, because an export adds some.
     if json!([[[[record]]]]).to_string().parse::<Value>().is_err() {
         return Err(format!("the {kind} is nested too deeply"));
     }
@@ -76,12 +76,12 @@ pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
 
 /// The decoded records of one kind.
 #[derive(Default)]
-pub struct Table<T> {
+pub struct DefinitionTable<T> {
     records: Definitions,
     pub by_id: BTreeMap<String, T>,
 }
 
-impl<T: Definition> Table<T> {
+impl<T: Definition> DefinitionTable<T> {
     /// Decodes the records that have changed since the last call. Returns true if there are any.
     pub fn update(&mut self, records: Definitions) -> bool {
         if Arc::ptr_eq(&records, &self.records) {
@@ -112,15 +112,15 @@ impl<T: Definition> Table<T> {
         self.by_id.len() - usize::from(self.by_id.contains_key(id))
     }
 
-    /// Returns the wanted id, or a random one. `None` if the wanted one is taken.
-    pub fn free_id(&self, wanted: Option<String>) -> Option<String> {
+    /// Returns the wanted id, or a random id if none is wanted. `None` if the wanted id is already in use.
+    pub fn choose_unused_id(&self, wanted: Option<String>) -> Option<String> {
         let is_free = |id: &String| !self.by_id.contains_key(id);
         let random = || format!("{}:{:08x}", T::KIND.word(), u32::from_ne_bytes(platform::random::bytes()));
         wanted.or_else(|| std::iter::repeat_with(random).find(is_free)).filter(is_free)
     }
 }
 
-impl Table<Resource> {
+impl DefinitionTable<Resource> {
     pub fn used_by(&self, rule: &Rule) -> Vec<Resource> {
         let ids: BTreeSet<_> = rule.all_actions().filter_map(|action| action.resource()).collect();
         ids.into_iter().filter_map(|id| self.by_id.get(id).cloned()).collect()
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn records_of_format_1_stay_readable_and_later_formats_are_ignored() {
         let records = |text: &str| Arc::new(BTreeMap::from([("r".into(), text.as_bytes().into())]));
-        let (mut table, first) = (Table::<Rule>::default(), records(RULE));
+        let (mut table, first) = (DefinitionTable::<Rule>::default(), records(RULE));
         assert!(table.update(first.clone()) && !table.update(first));
         assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE);
         assert!(table.update(records(&RULE.replace(":1}", ":2}"))) && table.by_id.is_empty());

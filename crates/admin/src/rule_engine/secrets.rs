@@ -5,14 +5,14 @@ use std::ops::Range;
 
 use config::secrets::is_secret_name;
 use integration::catalog;
-use integration::definition::{Resource, Rule, visit};
+use integration::definition::{Resource, Rule, for_each_action_mut};
 use integration::engine::ActionPreview;
-use integration::form::{Field, Kind, Params};
+use integration::form::{Field, FieldKind, Params};
 use serde_json::Value;
 
 const MASK: &str = "******";
 
-/// The parameters that decide who receives the secrets, beside the origin of `url`.
+/// The parameters that determine which server receives the secrets, in addition to the scheme and host of `url`.
 const ADDRESS: [&str; 11] = [
     "$resource",
     "address",
@@ -33,32 +33,34 @@ pub fn hide_in_resource(mut resource: Resource) -> Resource {
 }
 
 pub fn hide_in_rule(mut rule: Rule) -> Rule {
-    visit(&mut rule.actions, &mut |action| hide(&mut action.params, &action_fields(&action.name)));
+    for_each_action_mut(&mut rule.actions, &mut |action| {
+        hide(&mut action.params, &action_fields(&action.name))
+    });
     rule
 }
 
-/// Hides the headers and parts of a query that have the names of secrets, in the records of a test.
+/// Masks the headers and URL query parameters whose names suggest a secret, in the preview records of a rule test.
 pub fn hide_in_previews(actions: &mut [ActionPreview]) {
     for action in actions {
         let mut found = Vec::new();
         for (name, part) in action.sends.iter_mut().flat_map(|sent| &mut sent.details) {
-            collect(name.clone(), part, false, &mut found);
+            collect_secrets(name.clone(), part, false, &mut found);
         }
-        found.into_iter().for_each(Secrets::hide);
+        found.into_iter().for_each(TextWithSecrets::hide);
         hide_in_previews(&mut action.fallbacks);
     }
 }
 
-/// Replaces each mask by the stored secret.
+/// Replaces each mask `******` in a resource with the stored secret.
 pub fn restore_in_resource(resource: &mut Resource, stored: Option<&Resource>) -> Result<(), String> {
     let stored = stored.filter(|stored| stored.type_name == resource.type_name);
     restore(&mut resource.config, stored.map(|stored| &stored.config), resource_fields(&resource.type_name))
 }
 
-/// Replaces each mask by the secret of the stored action with the same id.
+/// Replaces each mask `******` in a rule with the secret of the stored action that has the same id.
 pub fn restore_in_rule(rule: &mut Rule, stored: Option<&Rule>) -> Result<(), String> {
     let mut outcomes = Vec::new();
-    visit(&mut rule.actions, &mut |action| {
+    for_each_action_mut(&mut rule.actions, &mut |action| {
         let stored = stored.and_then(|rule| rule.all_actions().find(|stored| stored.id == action.id));
         outcomes.push(restore(
             &mut action.params,
@@ -78,23 +80,23 @@ fn action_fields(name: &str) -> Vec<Field> {
 }
 
 fn hide(params: &mut Params, fields: &[Field]) {
-    secrets(params, fields).into_iter().for_each(Secrets::hide);
+    find_secrets(params, fields).into_iter().for_each(TextWithSecrets::hide);
 }
 
-/// A secret is never sent to a new address: that would reveal it to the author of the change.
+/// Replaces masks with stored secrets. Fails if the server address has changed: that would send the secret to a new server.
 fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Result<(), String> {
     let mut stored = stored
-        .filter(|stored| address(stored, fields) == address(params, fields))
+        .filter(|stored| server_address(stored, fields) == server_address(params, fields))
         .cloned()
         .unwrap_or_default();
     let mut kept: HashMap<String, Vec<String>> = HashMap::new();
-    for Secrets { text, parts } in secrets(&mut stored, fields) {
+    for TextWithSecrets { text, parts } in find_secrets(&mut stored, fields) {
         parts
             .into_iter()
             .for_each(|(name, range)| kept.entry(name).or_default().push(text[range].to_owned()));
     }
-    // A list may have a name several times. Going backwards also keeps the ranges of a text valid.
-    for Secrets { text, parts } in secrets(params, fields).into_iter().rev() {
+    // A name may occur several times in a list. Iterating backwards also keeps the byte ranges valid during replacement.
+    for TextWithSecrets { text, parts } in find_secrets(params, fields).into_iter().rev() {
         for (name, range) in parts.into_iter().rev() {
             let secret = kept.get_mut(&name).and_then(Vec::pop);
             if text[range.clone()] == *MASK {
@@ -110,7 +112,7 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
     Ok(())
 }
 
-fn address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], String) {
+fn server_address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], String) {
     let params = params.complete(fields).unwrap_or_else(|_| params.clone());
     let (scheme, rest) = params.text("url").split_once("://").unwrap_or_default();
     let host = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());
@@ -118,34 +120,40 @@ fn address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], Strin
 }
 
 /// A text with secrets.
-struct Secrets<'a> {
+struct TextWithSecrets<'a> {
     text: &'a mut String,
-    /// From left to right, each with a name such as `password`, `headers.authorization` or `url?token`.
+    /// The byte range of each secret, from left to right, with a name such as `password`, `headers.authorization` or
+    /// `url?token`.
     parts: Vec<(String, Range<usize>)>,
 }
 
-impl Secrets<'_> {
+impl TextWithSecrets<'_> {
     fn hide(self) {
         self.parts.into_iter().rev().for_each(|(_, range)| self.text.replace_range(range, MASK));
     }
 }
 
-fn secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<Secrets<'a>> {
+fn find_secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<TextWithSecrets<'a>> {
     let mut found = Vec::new();
     for (name, value) in &mut params.0 {
         let is_secret = match fields.iter().find(|field| field.name == name).map(|field| field.kind) {
-            Some(Kind::File) => value.is_object() && is_secret_name(name),
-            // The columns of a point may have names such as `passengers`.
-            Some(Kind::Object) if matches!(&**name, "fields" | "tags") => continue,
-            Some(kind) => kind == Kind::Password,
+            Some(FieldKind::File) => value.is_object() && is_secret_name(name),
+            // The fields and tags of an InfluxDB point are no secrets, even if a name such as `passengers` looks like one.
+            Some(FieldKind::Object) if matches!(&**name, "fields" | "tags") => continue,
+            Some(kind) => kind == FieldKind::Password,
             None => is_secret_name(name),
         };
-        collect(name.clone(), value, is_secret, &mut found);
+        collect_secrets(name.clone(), value, is_secret, &mut found);
     }
     found
 }
 
-fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut Vec<Secrets<'a>>) {
+fn collect_secrets<'a>(
+    name: String,
+    value: &'a mut Value,
+    is_secret: bool,
+    found: &mut Vec<TextWithSecrets<'a>>,
+) {
     if is_secret && value.is_number() {
         *value = value.to_string().into();
     } else if let Some(list) = list_with_secrets(&name, value) {
@@ -154,16 +162,18 @@ fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut 
     match value {
         Value::Object(pairs) => {
             for (key, value) in pairs.iter_mut().filter(|(key, _)| *key != "filename") {
-                collect(format!("{name}.{key}"), value, is_secret || is_secret_name(key), found);
+                collect_secrets(format!("{name}.{key}"), value, is_secret || is_secret_name(key), found);
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| collect_item(&name, item, is_secret, found)),
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| collect_item_secrets(&name, item, is_secret, found))
+        }
         Value::String(text) => {
             let is_masked_file = name.ends_with(".file") && text == MASK;
             let has_scheme = text.split_once(' ').is_some_and(|(scheme, _)| {
                 ["bearer", "basic", "token", "apikey"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
             });
-            // A file of certificates may have the key too.
+            // A certificate file may also contain the private key.
             let is_key = text.contains("PRIVATE KEY-----");
             let mut parts = if is_secret
                 || is_masked_file
@@ -172,38 +182,43 @@ fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut 
             {
                 vec![(name, 0..text.len())]
             } else {
-                let login = login_in_url(text).map(|range| (name.clone(), range));
+                let login = password_range_in_url(text).map(|range| (name.clone(), range));
                 login.into_iter().chain(secrets_in_query(&name, text)).collect()
             };
             parts.retain(|(_, range)| !range.is_empty());
-            found.extend((!parts.is_empty()).then_some(Secrets { text, parts }));
+            found.extend((!parts.is_empty()).then_some(TextWithSecrets { text, parts }));
         }
         _ => {}
     }
 }
 
-/// An item of a list may be a header or a parameter: `{"key": NAME, "value": VALUE}`, or `[NAME, VALUE]`. Its name stays visible.
-fn collect_item<'a>(list: &str, item: &'a mut Value, is_secret: bool, found: &mut Vec<Secrets<'a>>) {
+/// Finds the secrets in a list item, which may be `{"key": NAME, "value": VALUE}` or `[NAME, VALUE]`. NAME stays visible.
+fn collect_item_secrets<'a>(
+    list: &str,
+    item: &'a mut Value,
+    is_secret: bool,
+    found: &mut Vec<TextWithSecrets<'a>>,
+) {
     let label = item["key"].as_str().or(item["name"].as_str()).filter(|_| item.get("value").is_some());
     let pair = item[0].as_str().filter(|_| item.as_array().is_some_and(|pair| pair.len() == 2));
     let Some(label) = label.or(pair).map(str::to_owned) else {
-        return collect(list.to_owned(), item, is_secret, found);
+        return collect_secrets(list.to_owned(), item, is_secret, found);
     };
     let value = if item.is_array() { &mut item[1] } else { &mut item["value"] };
     let is_secret = is_secret || (is_secret_name(&label) && !value.as_str().is_some_and(is_placeholder));
-    collect(format!("{list}.{label}"), value, is_secret, found);
+    collect_secrets(format!("{list}.{label}"), value, is_secret, found);
 }
 
 fn is_header(name: &str) -> bool {
     name.contains("header")
 }
 
-/// Forms may send a list as its JSON text. Returns the list if it has secrets.
+/// Web forms may send a list of headers as JSON text. Returns the parsed list if it contains secrets.
 fn list_with_secrets(name: &str, value: &Value) -> Option<Value> {
     let text = value.as_str().filter(|text| is_header(name) && text.trim_start().starts_with(['[', '{']))?;
     let list: Value = serde_json::from_str(text).ok()?;
     let (mut copy, mut found) = (list.clone(), Vec::new());
-    collect(name.to_owned(), &mut copy, false, &mut found);
+    collect_secrets(name.to_owned(), &mut copy, false, &mut found);
     (!found.is_empty()).then_some(list)
 }
 
@@ -211,7 +226,7 @@ fn is_placeholder(text: &str) -> bool {
     text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')).is_some_and(|inner| !inner.contains('}'))
 }
 
-/// Finds the secrets in the query of a URL or of a path, and in a body that is a form.
+/// Finds the secrets in the query string of a URL or path, and in a URL-encoded form body.
 fn secrets_in_query(name: &str, text: &str) -> Vec<(String, Range<usize>)> {
     let is_address = name.ends_with("url") || name.ends_with("path") || text.starts_with("http");
     let is_form = name == "body" && !text.trim().contains(['"', '<', '\n']);
@@ -234,8 +249,8 @@ fn secrets_in_query(name: &str, text: &str) -> Vec<(String, Range<usize>)> {
     found
 }
 
-/// Finds the password of a URL. A user name without a password is a token.
-fn login_in_url(text: &str) -> Option<Range<usize>> {
+/// Returns the byte range of the password in a URL. A user name without a password is treated as a secret token.
+fn password_range_in_url(text: &str) -> Option<Range<usize>> {
     let (scheme, rest) =
         text.split_once("://").filter(|(scheme, _)| scheme.trim().chars().all(char::is_alphanumeric))?;
     let (login, _) = rest.split(['/', '?', '#']).next()?.rsplit_once('@')?;
@@ -251,7 +266,7 @@ mod tests {
 
     use super::*;
 
-    const FIELDS: &[Field] = &[CERTFILE, KEYFILE, Field::new("pin", Kind::Password, ["", ""], ["", ""])];
+    const FIELDS: &[Field] = &[CERTFILE, KEYFILE, Field::new("pin", FieldKind::Password, ["", ""], ["", ""])];
 
     fn params(value: Value) -> Params {
         serde_json::from_value(value).unwrap()

@@ -1,4 +1,4 @@
-//! Keeps the engine of this node in step with the replicated rules and resources.
+//! Keeps the rule engine of this node in sync with the replicated rules and resources.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use integration::engine::Engine;
 use node::{Node, NodeEvent};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::records::{Definition, Table, encode};
+use super::records::{Definition, DefinitionTable, encode};
 use crate::access::records;
 use crate::rest::refusal::{Refusal, Result};
 
@@ -22,8 +22,8 @@ pub struct RuleStore {
 /// The rules and resources that the engine has.
 #[derive(Default)]
 pub struct Tables {
-    pub rules: Table<Rule>,
-    pub resources: Table<Resource>,
+    pub rules: DefinitionTable<Rule>,
+    pub resources: DefinitionTable<Resource>,
 }
 
 impl RuleStore {
@@ -31,12 +31,12 @@ impl RuleStore {
         RuleStore { node, engine, tables: Arc::default() }
     }
 
-    /// Applies the latest records, and returns them. A change holds the lock from its checks until it is written. Nobody holds it
-    /// during a query to other nodes, whose replies need their own locks.
+    /// Applies the latest records, and returns the locked tables. A change holds the lock from its checks until it is
+    /// written. The lock must not be held during a query to other nodes, because they need their own locks to reply.
     pub async fn lock(&self) -> Result<OwnedMutexGuard<Tables>> {
         let RuleStore { node, engine, tables } = self.clone();
         let mut tables = tables.lock_owned().await;
-        // The task goes on if the request is cancelled, so that no change is applied by half.
+        // The spawned task continues if the request is cancelled, so that no change is applied only in part.
         let applied = tokio::spawn(async move {
             let [rules, resources] = {
                 let lists = node.shared.access_control.lists();
@@ -50,21 +50,21 @@ impl RuleStore {
         applied.await.map_err(|_| Refusal::stopping())
     }
 
-    /// Returns when the shards use the latest records.
+    /// Applies the latest rules and resources, and waits until the shards use them.
     pub async fn apply(&self) {
         drop(self.lock().await);
     }
 
-    /// Has the engine read the settings and the state of its plugin again.
+    /// Makes the rule engine reread the settings and the on/off state of its plugin.
     pub async fn apply_settings(&self) {
         if let Ok(tables) = self.lock().await {
             self.engine.apply(tables.rules.all(), tables.resources.all()).await;
         }
     }
 
-    /// Applies each change, for as long as it is polled.
-    pub async fn keep_applied(self) {
-        let has_changed = self.node.signal(|event| matches!(event, NodeEvent::RulesChanged));
+    /// Applies each change of rules and resources. Runs until the future is dropped.
+    pub async fn run_apply_loop(self) {
+        let has_changed = self.node.notify_on_events(|event| matches!(event, NodeEvent::RulesChanged));
         loop {
             self.apply().await;
             has_changed.notified().await;
@@ -72,14 +72,14 @@ impl RuleStore {
     }
 
     /// Writes a rule or a resource in the whole cluster.
-    pub async fn write<T: Definition>(&self, table: &Table<T>, definition: &T) -> Result<()> {
+    pub async fn write<T: Definition>(&self, table: &DefinitionTable<T>, definition: &T) -> Result<()> {
         let record =
             encode(definition, table.count_without(definition.id())).map_err(Refusal::bad_arguments)?;
         records::write(&self.node, vec![(T::KIND.key(definition.id()), Some(record))]).await
     }
 
-    /// Removes one, if it exists.
-    pub async fn remove<T: Definition>(&self, table: &Table<T>, id: &str) -> Result<bool> {
+    /// Removes a rule or a resource in the whole cluster, if it exists.
+    pub async fn remove<T: Definition>(&self, table: &DefinitionTable<T>, id: &str) -> Result<bool> {
         records::remove(&self.node, table.by_id.contains_key(id), T::KIND.key(id)).await
     }
 }

@@ -1,20 +1,20 @@
-//! The changes of the cluster's values. Each is one replicated record, so a node gets all of a change or none of it.
+//! The history of the cluster-wide settings. Each change is one replicated record, so a node gets all of it or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::{DefinitionKind, Lists};
 use config::ClusterValues;
-use config::cluster_values::object_of;
+use config::cluster_values::object_prefix;
 use node::Node;
 use serde::{Deserialize, Serialize};
 
-/// The format of the records. A node ignores those of another one.
+/// The version of the record format. A node ignores records with another version.
 const FORMAT: u32 = 1;
 
-/// Changes that stay although later ones have replaced their values.
+/// Number of latest changes that are kept even if later changes have replaced their values.
 const KEPT: usize = 100;
 
-/// The value of the cluster for one key; `None`: it has none.
+/// The old and the new cluster-wide value of one key. `None` means that the key has no cluster-wide value.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
     pub old: Option<String>,
@@ -24,12 +24,12 @@ pub struct Edit {
 pub type Edits = BTreeMap<String, Edit>;
 
 /// Returns the edits that lead from one set of values to another.
-pub fn between(old: &ClusterValues, new: &ClusterValues) -> Edits {
+pub fn edits_between(old: &ClusterValues, new: &ClusterValues) -> Edits {
     let edit = |key: &String| (key.clone(), Edit { old: old.get(key).cloned(), new: new.get(key).cloned() });
     old.keys().chain(new.keys()).map(edit).filter(|(_, edit)| edit.old != edit.new).collect()
 }
 
-pub fn edited(mut values: ClusterValues, edits: &Edits) -> ClusterValues {
+pub fn apply_edits(mut values: ClusterValues, edits: &Edits) -> ClusterValues {
     for (key, edit) in edits {
         match &edit.new {
             Some(value) => values.insert(key.clone(), value.clone()),
@@ -39,12 +39,12 @@ pub fn edited(mut values: ClusterValues, edits: &Edits) -> ClusterValues {
     values
 }
 
-/// One change. It has secrets.
+/// One change of the cluster-wide settings. It may contain secrets.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Record {
+pub struct ChangeRecord {
     format: u32,
     pub id: String,
-    /// Milliseconds since 1970. It is later than each change that its writer knew, whatever the clocks say.
+    /// Milliseconds since 1970. It is later than all changes that the writing node knew, even if the clocks differ.
     pub at: u64,
     pub author: Author,
     pub undoes: Option<String>,
@@ -53,19 +53,19 @@ pub struct Record {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Author {
-    /// The node that was asked.
+    /// The node that received the request.
     pub node: String,
     pub account: String,
 }
 
-/// The changes, the oldest first.
+/// The changes of the cluster-wide settings, the oldest first.
 #[derive(Default)]
-pub struct History(pub Vec<Record>);
+pub struct History(pub Vec<ChangeRecord>);
 
 impl History {
-    pub fn of(lists: &Lists) -> History {
+    pub fn from_lists(lists: &Lists) -> History {
         let records = lists.definitions(DefinitionKind::Settings);
-        let mut all: Vec<Record> =
+        let mut all: Vec<ChangeRecord> =
             records.values().filter_map(|bytes| serde_json::from_slice(bytes).ok()).collect();
         all.retain(|record| record.format == FORMAT);
         // The sort is stable, so the id decides between equal times.
@@ -74,23 +74,23 @@ impl History {
     }
 
     pub fn of_node(node: &Node) -> History {
-        History::of(&node.shared.access_control.lists())
+        History::from_lists(&node.shared.access_control.lists())
     }
 
-    /// For each key the latest change counts.
+    /// Returns the current cluster-wide settings. For each key the latest change wins.
     pub fn values(&self) -> ClusterValues {
-        self.0.iter().fold(ClusterValues::new(), |values, record| edited(values, &record.edits))
+        self.0.iter().fold(ClusterValues::new(), |values, record| apply_edits(values, &record.edits))
     }
 
-    /// Returns the record of a further change.
-    pub fn next(&self, now: u64, author: Author, undoes: Option<String>, edits: Edits) -> Record {
+    /// Returns the record for a new change, with a time after all known changes.
+    pub fn new_record(&self, now: u64, author: Author, undoes: Option<String>, edits: Edits) -> ChangeRecord {
         let at = self.0.last().map_or(now, |last| now.max(last.at.saturating_add(1)));
         let id = platform::random::bytes::<5>().map(|byte| format!("{byte:02x}")).concat();
-        Record { format: FORMAT, id, at, author, undoes, edits }
+        ChangeRecord { format: FORMAT, id, at, author, undoes, edits }
     }
 
     /// Returns the ids of the changes that are undone. An undo that is undone itself does not count.
-    pub fn undone(&self) -> BTreeSet<&str> {
+    pub fn undone_ids(&self) -> BTreeSet<&str> {
         let mut undone = BTreeSet::new();
         for record in self.0.iter().rev() {
             if !undone.contains(record.id.as_str()) {
@@ -100,10 +100,11 @@ impl History {
         undone
     }
 
-    /// Returns the id of a change and the edits that take it back. Without an id it is the latest one that is neither undone nor an undo.
-    pub fn undo(&self, id: Option<&str>) -> Result<(String, Edits), String> {
-        let (undone, values) = (self.undone(), self.values());
-        let is_meant = |record: &&Record| match id {
+    /// Returns the id of a change and the edits that revert it. The default is the latest change that is not undone or an
+    /// undo.
+    pub fn plan_undo(&self, id: Option<&str>) -> Result<(String, Edits), String> {
+        let (undone, values) = (self.undone_ids(), self.values());
+        let is_meant = |record: &&ChangeRecord| match id {
             Some(id) => record.id == id,
             None => record.undoes.is_none() && !undone.contains(record.id.as_str()),
         };
@@ -112,7 +113,7 @@ impl History {
         } else {
             "there is no change to undo"
         };
-        let Record { id, edits, .. } = self.0.iter().rfind(is_meant).ok_or(missing)?;
+        let ChangeRecord { id, edits, .. } = self.0.iter().rfind(is_meant).ok_or(missing)?;
         if undone.contains(id.as_str()) {
             return Err(format!("the change {id} is undone already"));
         }
@@ -127,14 +128,14 @@ impl History {
         Ok((id.clone(), edits.clone().into_iter().map(reverse).collect::<Result<_, _>>()?))
     }
 
-    /// Returns the ids of old changes that the values do not depend on. Nodes may learn of their removal in any order, so a change that
-    /// unsets a key stays while an earlier one has that key.
-    pub fn obsolete(&self) -> Vec<&str> {
+    /// Returns the ids of old changes that the current values do not depend on. Nodes may learn of their deletion in any
+    /// order, so a change that unsets a key is kept while an earlier change still has that key.
+    pub fn obsolete_ids(&self) -> Vec<&str> {
         let mut spans: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         for (at, record) in self.0.iter().enumerate() {
             record.edits.keys().for_each(|key| spans.entry(key).or_insert((at, at)).1 = at);
         }
-        let is_obsolete = |(at, record): &(usize, &Record)| {
+        let is_obsolete = |(at, record): &(usize, &ChangeRecord)| {
             record.edits.iter().all(|(key, edit)| {
                 let (first, last) = spans[key.as_str()];
                 last > *at || (edit.new.is_none() && first == *at)
@@ -150,9 +151,9 @@ impl History {
             .collect()
     }
 
-    /// Splits edits into parts that a node may apply without the others. The keys of a change stay together, and so do those of a
-    /// listener or zone: half of one may lack its protection.
-    pub fn independent(&self, mut edits: Edits) -> Vec<Edits> {
+    /// Splits edits into groups that a node may apply independently. The keys of one change stay together, and so do the
+    /// keys of a listener or zone: if only half of them were applied, its security settings could be missing.
+    pub fn split_independent(&self, mut edits: Edits) -> Vec<Edits> {
         let mut of_changes: Vec<Edits> = Vec::new();
         for record in self.0.iter().rev() {
             of_changes.push(record.edits.keys().filter_map(|key| edits.remove_entry(key)).collect());
@@ -161,8 +162,8 @@ impl History {
         let mut parts: Vec<Edits> = Vec::new();
         for mut part in of_changes.into_iter().rev().filter(|part| !part.is_empty()) {
             let objects: BTreeSet<String> =
-                part.keys().filter_map(|key| object_of(key)).map(str::to_owned).collect();
-            let is_related = |key: &String| object_of(key).is_some_and(|object| objects.contains(object));
+                part.keys().filter_map(|key| object_prefix(key)).map(str::to_owned).collect();
+            let is_related = |key: &String| object_prefix(key).is_some_and(|object| objects.contains(object));
             part.extend(parts.extract_if(.., |other| other.keys().any(is_related)).flatten());
             parts.push(part);
         }
@@ -183,7 +184,8 @@ mod tests {
                 None => values.remove(word),
             };
         }
-        let record = history.next(7, Author::default(), None, between(&history.values(), &values));
+        let record =
+            history.new_record(7, Author::default(), None, edits_between(&history.values(), &values));
         history.0.push(record.clone());
         record.id
     }
@@ -196,11 +198,11 @@ mod tests {
         assert!(history.0.is_sorted_by(|a, b| a.at < b.at), "although the clock stands still");
         let values = history.values();
         for id in [set, unset] {
-            assert_eq!(history.obsolete(), [&id]);
+            assert_eq!(history.obsolete_ids(), [&id]);
             history.0.retain(|record| record.id != id);
             assert_eq!(history.values(), values);
         }
-        assert!(history.obsolete().is_empty());
+        assert!(history.obsolete_ids().is_empty());
     }
 
     #[test]
@@ -209,7 +211,7 @@ mod tests {
         for words in ["listener.ssl.a=1 b=1", "c=1 d=1", "listener.ssl.a.verify=verify_peer"] {
             add(&mut history, words);
         }
-        let parts = history.independent(between(&ClusterValues::new(), &history.values()));
+        let parts = history.split_independent(edits_between(&ClusterValues::new(), &history.values()));
         let keys: Vec<_> = parts.into_iter().map(|part| Vec::from_iter(part.into_keys()).join(" ")).collect();
         assert_eq!(keys, ["c d", "b listener.ssl.a listener.ssl.a.verify"]);
     }

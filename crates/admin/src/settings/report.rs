@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use config::{Consequence, Difference, Origin, Problems, Settings};
+use config::{ChangeEffect, Difference, Origin, Problems, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +52,9 @@ impl Report {
     /// Returns the report of one node.
     pub fn new(before: &Settings, after: &Settings, differences: Vec<Difference>) -> Report {
         let node = &before.node.name;
-        let mut warnings = &doubts(after) - &doubts(before);
-        let unloaded = before.modules.plugins.listed_on().filter(|name| !after.modules.plugins.is_on(name));
+        let mut warnings = &settings_warnings(after) - &settings_warnings(before);
+        let unloaded =
+            before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
         warnings
             .extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {
@@ -81,15 +82,15 @@ impl Report {
         }
         let row = |Difference { key, old, new, consequence }| {
             let (effect, by) = match consequence {
-                Consequence::Live => (SettingEffect::Live, None),
-                Consequence::Restart => (SettingEffect::Restart, None),
-                Consequence::Shadowed(origin) => (SettingEffect::Shadowed, Some(source(Some(origin)))),
-                Consequence::None(why) => {
+                ChangeEffect::Live => (SettingEffect::Live, None),
+                ChangeEffect::Restart => (SettingEffect::Restart, None),
+                ChangeEffect::Shadowed(origin) => (SettingEffect::Shadowed, Some(source_name(Some(origin)))),
+                ChangeEffect::None(why) => {
                     warnings.extend(new.as_ref().map(|_| format!("a value has no effect: {why}")));
                     (SettingEffect::None, None)
                 }
             };
-            let applies = config::applies(&key).word().to_owned();
+            let applies = config::when_change_applies(&key).as_str().to_owned();
             ChangedSetting { name: key, old, new, effect, by, applies, nodes: vec![node.clone()] }
         };
         let changes = differences.into_iter().map(row).collect();
@@ -97,7 +98,7 @@ impl Report {
         Report { changes, needs_restart, warnings, nodes: vec![node.clone()], ..Report::default() }
     }
 
-    fn add(&mut self, other: Report) {
+    fn merge(&mut self, other: Report) {
         for change in other.changes {
             let is_same = |known: &&mut ChangedSetting| {
                 known.name == change.name
@@ -116,7 +117,7 @@ impl Report {
 }
 
 /// Returns a line for each setting that is valid but probably a mistake.
-fn doubts(settings: &Settings) -> BTreeSet<String> {
+fn settings_warnings(settings: &Settings) -> BTreeSet<String> {
     let is_empty = |zone: &str| {
         let prefix = format!("zone.{}.", zone.replace('.', "\\."));
         settings.values.iter().all(|(key, _)| !key.starts_with(&prefix))
@@ -127,11 +128,11 @@ fn doubts(settings: &Settings) -> BTreeSet<String> {
     lines.chain(settings.warnings.iter().cloned()).chain(exposures).collect()
 }
 
-/// Combines the outcomes of several nodes. It is a success only if each one is.
-pub fn combine(outcomes: Vec<(String, Outcome)>) -> Outcome {
+/// Combines the outcomes of several nodes. The result is a success only if all nodes have succeeded.
+pub fn combine_outcomes(outcomes: Vec<(String, Outcome)>) -> Outcome {
     let (mut all, mut faults) = (Report::default(), Faults::new());
     for (node, outcome) in outcomes {
-        for fault in outcome.map(|report| all.add(report)).err().unwrap_or_default() {
+        for fault in outcome.map(|report| all.merge(report)).err().unwrap_or_default() {
             match faults.iter_mut().find(|known| known.message == fault.message) {
                 Some(known) if known.nodes.contains(&node) => {}
                 Some(known) => known.nodes.push(node.clone()),
@@ -150,9 +151,9 @@ pub struct Fault {
     /// The key, if the fault has one.
     pub name: Option<String>,
     pub message: String,
-    /// Empty for a fault of the request.
+    /// The nodes that report the fault. Empty if the request itself is invalid.
     pub nodes: Vec<String>,
-    /// True if the change may be in force on some nodes.
+    /// True if the change may be in effect on some nodes in spite of the fault.
     pub may_have_changed: bool,
 }
 
@@ -164,16 +165,16 @@ impl From<String> for Fault {
 }
 
 impl Fault {
-    pub fn only(message: impl Into<String>) -> Faults {
+    pub fn single(message: impl Into<String>) -> Faults {
         vec![Fault::from(message.into())]
     }
 
-    /// Returns a fault after which the change may be in force.
-    pub fn late(message: String) -> Fault {
+    /// Returns a fault that occurred so late that the change may already be in effect.
+    pub fn after_possible_change(message: String) -> Fault {
         Fault { may_have_changed: true, ..Fault::from(message) }
     }
 
-    pub fn of_files(problems: Problems) -> Faults {
+    pub fn from_config_problems(problems: Problems) -> Faults {
         const PROBLEMS_MAX: usize = 100;
         let first = problems.0.into_iter().take(PROBLEMS_MAX);
         first.map(|problem| Fault { name: problem.key.clone(), ..Fault::from(problem.to_string()) }).collect()
@@ -181,7 +182,7 @@ impl Fault {
 }
 
 /// Returns a line for each fault.
-pub fn lines(faults: &[Fault]) -> Vec<String> {
+pub fn fault_lines(faults: &[Fault]) -> Vec<String> {
     let line = |Fault { message, nodes, .. }: &Fault| {
         if nodes.is_empty() { message.clone() } else { format!("{}: {message}", nodes.join(", ")) }
     };
@@ -189,7 +190,7 @@ pub fn lines(faults: &[Fault]) -> Vec<String> {
 }
 
 /// Returns the source of a value as the API names it.
-pub fn source(origin: Option<Origin>) -> String {
+pub fn source_name(origin: Option<Origin>) -> String {
     match origin {
         None => "default".to_owned(),
         Some(Origin::Line { file, line }) => format!("{file}:{line}"),

@@ -1,4 +1,4 @@
-//! Backups on a schedule: exports in `data/backup`, of which the oldest are deleted.
+//! Scheduled backups: exports in `data/backup`, of which the oldest are deleted.
 
 use std::time::Duration;
 
@@ -14,20 +14,20 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 
 const ALARM: &str = "backup_failed";
 
-/// Makes the backups for as long as it is polled. The time since the last one counts, whatever restarts were in between.
-pub async fn make(schedule: Option<Backups>, transfer: Transfer, control: ControlHandle) {
-    let Some(Backups { interval, keep }) = schedule else { return control.deactivate(ALARM) };
-    let mut pause = remaining(interval, &transfer);
+/// Makes the scheduled backups until the future is dropped. The interval counts from the last backup, even across restarts.
+pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, control: ControlHandle) {
+    let Some(Backups { interval, keep }) = schedule else { return control.deactivate_alarm(ALARM) };
+    let mut pause = time_until_next_backup(interval, &transfer);
     loop {
         tokio::time::sleep(pause).await;
         pause = match transfer.spawn(move |transfer| transfer.back_up(keep)).await {
             Ok(()) => {
-                control.deactivate(ALARM);
+                control.deactivate_alarm(ALARM);
                 interval
             }
             Err(Failure { message, .. }) => {
                 let text = format!("The backup of the data has failed: {message}");
-                control.activate(ALARM, json!({ "reason": message }), text);
+                control.activate_alarm(ALARM, json!({ "reason": message }), text);
                 interval.min(RETRY_AFTER)
             }
         };
@@ -35,7 +35,7 @@ pub async fn make(schedule: Option<Backups>, transfer: Transfer, control: Contro
 }
 
 /// Returns the time until the next backup is due.
-fn remaining(interval: Duration, transfer: &Transfer) -> Duration {
+fn time_until_next_backup(interval: Duration, transfer: &Transfer) -> Duration {
     let Some(last) = transfer.exports.backups().pop() else { return Duration::ZERO };
     let since = Duration::from_secs((Clock::epoch().0 / 1_000).saturating_sub(last.written_at));
     interval.saturating_sub(since)

@@ -1,4 +1,4 @@
-//! The files of exports: in the directory `backup` of the data and, as EMQ X 4.0 had it, in the data directory itself.
+//! The export files: in the subdirectory `backup` of the data directory and, as in EMQ X 4.0, in the data directory itself.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -6,16 +6,16 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use platform::format::bare_time;
+use platform::format::unpadded_local_time;
 use platform::log::rfc3339;
 
-/// Most files in a list, the latest ones.
+/// Maximum number of files in a list. The latest files are listed.
 const FILES_MAX: usize = 1_000;
 
-/// The name of a file that is not complete yet. It is in no list.
+/// The temporary name of an export file while it is written. Lists do not show it.
 const UNFINISHED: &str = ".unfinished";
 
-/// The files of this node.
+/// The export files of this node.
 #[derive(Debug, Clone)]
 pub struct Exports {
     data_dir: PathBuf,
@@ -45,7 +45,7 @@ impl Exports {
         let entries = dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
         let mut files: Vec<Export> = entries
             .filter_map(|entry| {
-                let name = entry.file_name().into_string().ok().filter(|name| is_valid(name))?;
+                let name = entry.file_name().into_string().ok().filter(|name| is_valid_file_name(name))?;
                 let found = entry.metadata().ok().filter(fs::Metadata::is_file)?;
                 let written_at = found.modified().ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
                 Some(Export { name, size: found.len(), written_at })
@@ -55,14 +55,14 @@ impl Exports {
         files.split_off(files.len().saturating_sub(FILES_MAX))
     }
 
-    /// Returns the path of the file with this name. Names that lead elsewhere do not exist.
+    /// Returns the path of the export file with this name. `None` also for a name that leads to another directory.
     pub fn find(&self, name: &str) -> Option<PathBuf> {
         let paths = [self.backup_dir(), self.data_dir.clone()].map(|dir| dir.join(name));
-        paths.into_iter().find(|path| is_valid(name) && path.is_file())
+        paths.into_iter().find(|path| is_valid_file_name(name) && path.is_file())
     }
 
-    /// Creates a file that only this user can read, whole or not at all. `at` is its time, in seconds since 1970. Only one may be
-    /// created at a time.
+    /// Atomically creates a file that only the node's user can read. `at` is its modification time, in seconds since 1970.
+    /// Only one file may be created at a time.
     pub fn create(
         &self,
         name: &str,
@@ -72,7 +72,7 @@ impl Exports {
         let dir = self.backup_dir();
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
         let (unfinished, path) = (dir.join(UNFINISHED), dir.join(name));
-        // A process that was killed may have left one.
+        // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&unfinished);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
         let written = write(BufWriter::new(file)).and_then(|mut out| {
@@ -98,12 +98,13 @@ impl Exports {
         Ok(true)
     }
 
-    /// Returns the name of a new export, as in 4.4: `emqx-export-2020-3-24-18-31-21.json`. If this second has one already, the name
-    /// has a later time.
+    /// Returns the name and time of a new export, as in 4.4: `emqx-export-2020-3-24-18-31-21.json`. If a file with that name
+    /// exists, the next free second is used.
     pub fn new_name(&self, now: u64) -> (String, u64) {
         let mut at = now;
         loop {
-            let name = format!("emqx-export-{}.json", bare_time(at * 1_000).replace([' ', ':'], "-"));
+            let name =
+                format!("emqx-export-{}.json", unpadded_local_time(at * 1_000).replace([' ', ':'], "-"));
             if self.find(&name).is_none() {
                 return (name, at);
             }
@@ -111,8 +112,8 @@ impl Exports {
         }
     }
 
-    /// Returns the backups of the schedule, the oldest first. A file that was copied here or changed since is none, because its
-    /// time is not that of its name.
+    /// Returns the scheduled backups, the oldest first. A file that was copied here or changed later is not included,
+    /// because its modification time differs from the time in its name.
     pub fn backups(&self) -> Vec<Export> {
         let mut files = self.list();
         files.retain(|file| file.name == backup_name(file.written_at));
@@ -120,14 +121,14 @@ impl Exports {
     }
 }
 
-/// Returns the name of a backup of the schedule: `emqx-backup-2020-03-24T18-31-21Z.json`.
+/// Returns the file name of a scheduled backup, such as `emqx-backup-2020-03-24T18-31-21Z.json`.
 pub fn backup_name(at: u64) -> String {
     let time = rfc3339(at * 1_000).replace(':', "-");
     format!("emqx-backup-{}Z.json", time.get(..19).unwrap_or_default())
 }
 
 /// True if a file may have this name: it ends in `.json` and leads to no other directory.
-pub fn is_valid(name: &str) -> bool {
+pub fn is_valid_file_name(name: &str) -> bool {
     name.ends_with(".json")
         && name.len() <= 200
         && !name.starts_with('.')

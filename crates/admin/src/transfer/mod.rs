@@ -1,5 +1,5 @@
-//! Exports and imports of the data that all nodes of a cluster have. The methods of [`Transfer`] that do the work take their time:
-//! call them in [`Transfer::spawn`].
+//! Exports and imports of the data that all nodes of a cluster have. The methods of [`Transfer`] that do the work block for
+//! a long time: call them in [`Transfer::spawn`].
 
 pub mod backups;
 pub mod exports;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::passwords::LegacyHash;
-use config::foreign_file::{self, Expected};
+use config::foreign_file::{self, ExpectedFormat};
 use config::{ClusterValues, text_file};
 use emqx4::{Data, ExportError, ExportWriter};
 use mqtt::Message;
@@ -29,29 +29,29 @@ use crate::rule_engine::import::RuleImport;
 use crate::settings::history::History;
 use crate::transfer::exports::{Export, Exports};
 
-/// Time that a job waits for the one before it.
+/// Maximum time that an export or import waits for the previous one to end.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Records that the control thread writes at once, and retained messages that are read at once.
+/// Batch size: the number of records that the control thread writes at once, and of retained messages read at once.
 const BATCH: usize = 200;
 
-/// Largest file that is imported, in bytes. Its JSON takes several times as much memory.
+/// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
 const IMPORT_BYTES_MAX: u64 = 256 << 20;
 
-/// Most names of skipped entries of one kind in an answer.
+/// Maximum number of skipped entries of one kind that an answer names.
 const NAMES_MAX: usize = 1_000;
 
-/// The export that is imported.
+/// The input of an import: parsed JSON, a text, or a file.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Source {
+pub enum ImportSource {
     Json(Value),
     /// The content of a file.
     Text(String),
     File {
         filename: String,
-        /// A file elsewhere on the host, for the case that there is none of that name. Only the owner of the node may name one.
+        /// Another path on the host, used if no export has the name `filename`. Only the owner of the node may give one.
         path: Option<PathBuf>,
-        /// Keys that replace those of the file.
+        /// Top-level JSON fields that override those in the file.
         env: Map<String, Value>,
     },
 }
@@ -76,12 +76,12 @@ pub struct Progress {
     pub total: u64,
 }
 
-/// The reason why a job has failed.
+/// The reason why an export or import has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The word of 4.4.
+    /// The one-word error code of EMQ X 4.4.
     pub error: String,
-    /// A sentence.
+    /// A human-readable error message.
     pub message: String,
 }
 
@@ -95,7 +95,7 @@ impl Failure {
     }
 }
 
-/// Exports and imports, one at a time.
+/// Runs exports and imports, one at a time.
 #[derive(Clone)]
 pub struct Transfer {
     pub exports: Exports,
@@ -110,7 +110,7 @@ impl Transfer {
         Transfer { exports, node, turn: Arc::default(), progress: Arc::default() }
     }
 
-    /// Runs a job on a thread for blocking work. The job goes on if the caller gives up.
+    /// Runs a job on a thread for blocking work. The job continues even if the caller is cancelled.
     pub async fn spawn<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Transfer) -> Result<T, Failure> + Send + 'static,
@@ -120,13 +120,13 @@ impl Transfer {
         done.unwrap_or_else(|_| Err(Failure::new("failed", "the node stops")))
     }
 
-    /// Returns how far the running job is.
+    /// Returns the progress of the running export or import.
     pub fn progress(&self) -> Progress {
         self.progress.lock().clone()
     }
 
-    /// Does a job when no other one runs.
-    fn run<T>(&self, name: &str, job: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    /// Runs a job under the lock that allows only one export or import at a time.
+    fn run_exclusively<T>(&self, name: &str, job: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
         let Some(_turn) = self.turn.try_lock_for(TURN_TIMEOUT) else {
             return Err(Failure::new("busy", "another export or import is running"));
         };
@@ -136,21 +136,21 @@ impl Transfer {
         done
     }
 
-    fn expect(&self, entries: usize) {
+    fn add_to_progress_total(&self, entries: usize) {
         self.progress.lock().total += entries as u64;
     }
 
-    /// Writes an export. Its users, ACL rules, bans and accounts are those of one moment. Retained messages are read one after the other.
+    /// Writes an export. Users, ACL rules, bans and accounts come from one snapshot. Retained messages are read in batches.
     pub fn export(&self, with_retained: bool) -> Result<Export, Failure> {
-        self.run("export", || {
+        self.run_exclusively("export", || {
             let (name, at) = self.exports.new_name(now_secs());
             self.write(&name, at, with_retained)
         })
     }
 
-    /// Writes a backup of the schedule, and deletes the oldest ones beyond `keep`.
+    /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
     pub fn back_up(&self, keep: usize) -> Result<(), Failure> {
-        self.run("export", || {
+        self.run_exclusively("export", || {
             let at = now_secs();
             self.write(&exports::backup_name(at), at, false)?;
             let backups = self.exports.backups();
@@ -164,7 +164,9 @@ impl Transfer {
     fn write(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
         let snapshot = self.node.control.ask(RecordCommand::AccessSnapshot).blocking_recv();
         let lists = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?.into_lists();
-        self.expect(lists.count() + if with_retained { self.node.shared.retained.read().len() } else { 0 });
+        self.add_to_progress_total(
+            lists.count() + if with_retained { self.node.shared.retained.read().len() } else { 0 },
+        );
         let progress = self.progress.clone();
         let written = Box::new(move || progress.lock().done += 1);
         let mut last = None;
@@ -173,7 +175,7 @@ impl Transfer {
             ExportWriter::new(out, written).write(
                 &lists,
                 export::rows(&lists),
-                &History::of(&lists).values(),
+                &History::from_lists(&lists).values(),
                 &local_time(at * 1_000),
                 messages,
             )
@@ -181,11 +183,11 @@ impl Transfer {
         file.map_err(|error| Failure::new("failed", error))
     }
 
-    /// Returns the next retained messages of clients that have not expired; none at the end.
+    /// Returns the next batch of retained messages, without expired and `$SYS` messages. It is empty at the end.
     fn next_retained(&self, last: &mut Option<Message>) -> Vec<Message> {
         loop {
             let after = last.as_ref().map(|message| message.view().topic);
-            let mut next = self.node.shared.retained.read().after(after, BATCH);
+            let mut next = self.node.shared.retained.read().messages_after(after, BATCH);
             *last = next.last().cloned().or(last.take());
             let is_last = next.len() < BATCH;
             next.retain(|message| {
@@ -200,15 +202,16 @@ impl Transfer {
 
     /// Stores the text of an export as a file.
     pub fn store(&self, filename: Option<&str>, text: &str) -> Result<Export, Failure> {
-        self.run("export", || {
+        self.run_exclusively("export", || {
             let (new, at) = self.exports.new_name(now_secs());
             let name = filename.unwrap_or(&new);
             let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text);
-            if let (Err(_), Some(why)) = (&is_json, foreign_file::explain(text.as_bytes(), Expected::Export))
+            if let (Err(_), Some(why)) =
+                (&is_json, foreign_file::explain(text.as_bytes(), ExpectedFormat::Export))
             {
                 return Err(Failure::new("foreign_file", why));
             }
-            if !exports::is_valid(name) {
+            if !exports::is_valid_file_name(name) {
                 return Err(Failure::new(
                     "bad_filename",
                     "a name that ends in .json is needed, without a directory",
@@ -225,13 +228,13 @@ impl Transfer {
 
     /// Imports an export into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
     /// export can be read. The settings are returned, since all nodes have to check them.
-    pub fn import(&self, source: Source) -> Result<(Imported, ClusterValues), Failure> {
-        self.run("import", || {
+    pub fn import(&self, source: ImportSource) -> Result<(Imported, ClusterValues), Failure> {
+        self.run_exclusively("import", || {
             let (mut data, settings) = (self.read(source)?, self.node.settings());
             RuleImport::new(&settings, &settings.node.data_dir).with_stored(&self.node).convert(&mut data);
-            self.expect(data.count() + data.retained.len());
+            self.add_to_progress_total(data.count() + data.retained.len());
             let mut done = Imported::default();
-            let legacy_hash = LegacyHash::of(&settings);
+            let legacy_hash = LegacyHash::from_settings(&settings);
             let mut records = data.records(legacy_hash).peekable();
             while records.peek().is_some() {
                 let batch: Vec<_> = records.by_ref().take(BATCH).collect();
@@ -254,12 +257,12 @@ impl Transfer {
             done.skipped.insert("retained messages".to_owned(), refused);
             done.skipped.insert("entries that are not valid".to_owned(), invalid);
             done.skipped.retain(|_, names| !names.is_empty());
-            done.skipped.values_mut().for_each(limit);
+            done.skipped.values_mut().for_each(truncate_names);
             Ok((done, settings))
         })
     }
 
-    /// Returns the topics of the messages that the retainer does not take.
+    /// Imports retained messages. Returns the topics of the messages that the retainer has refused.
     fn import_retained(&self, messages: Vec<Message>, done: &mut Imported) -> Result<Vec<String>, Failure> {
         let mut refused = Vec::new();
         for batch in messages.chunks(BATCH) {
@@ -278,11 +281,11 @@ impl Transfer {
         Ok(refused)
     }
 
-    fn read(&self, source: Source) -> Result<Data, Failure> {
+    fn read(&self, source: ImportSource) -> Result<Data, Failure> {
         let json = match source {
-            Source::Json(json) => json,
-            Source::Text(text) => Data::json_of_export(&text).map_err(Failure::import)?,
-            Source::File { filename, path, env } => {
+            ImportSource::Json(json) => json,
+            ImportSource::Text(text) => Data::json_of_export(&text).map_err(Failure::import)?,
+            ImportSource::File { filename, path, env } => {
                 let Some(file) = self.exports.find(&filename).or(path) else {
                     return Err(Failure::new("not_found", format!("there is no file {filename}")));
                 };
@@ -307,7 +310,7 @@ fn read_file(file: &PathBuf) -> Result<Value, Failure> {
         Failure::new(word, format!("{} cannot be read: {error}", file.display()))
     };
     let found = file.metadata().map_err(failed)?;
-    // A pipe would never end.
+    // Accept only regular files, because reading a pipe might never end.
     if !found.is_file() || found.len() > IMPORT_BYTES_MAX {
         let message = format!("{} is no file of up to {} MB", file.display(), IMPORT_BYTES_MAX >> 20);
         return Err(Failure::import(message));
@@ -316,8 +319,8 @@ fn read_file(file: &PathBuf) -> Result<Value, Failure> {
     Data::json_of_export(&text).map_err(|why| Failure::import(format!("{}: {why}", file.display())))
 }
 
-/// Bounds a list of names, and says how many are missing.
-fn limit(names: &mut Vec<String>) {
+/// Truncates a list of names to `NAMES_MAX`, and appends the number of omitted names.
+fn truncate_names(names: &mut Vec<String>) {
     let more = names.len().saturating_sub(NAMES_MAX);
     if more > 0 {
         names.truncate(NAMES_MAX);

@@ -1,27 +1,27 @@
-//! Batches the logins that go to the thread for back ends, and their answers. While a fleet connects, waking a thread for each
-//! would cost as much as the request.
+//! Batches the logins that go to the back-end thread, and their answers. When many devices connect at once, a thread wake-up
+//! for each login would cost as much as the request itself.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::background::{give_way, in_steps};
-use platform::inbox::{Inbox, Sender, inbox, wake_once};
+use platform::background::{with_cpu_yields, yield_if_busy};
+use platform::inbox::{Inbox, Sender, defer_wake_ups, inbox};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::limiter::Login;
+use super::limiter::BackEndLogin;
 use crate::method::{Answer, Callback};
 
-/// Logins that arrive within this time of each other are batched for as long. Timers add up to a millisecond.
+/// Batching window: logins that arrive closer together than this are collected for this long. Timers may add 1 ms.
 const WINDOW: Duration = Duration::from_millis(3);
 
-/// The queue of the batching task. A connection has one login at a time, which limits its length.
+/// The queue of the batching task. Its length is bounded, because each connection has only one login at a time.
 #[derive(Clone)]
-pub(super) struct Batcher(Sender<Step>);
+pub(super) struct Batcher(Sender<BatcherMessage>);
 
-enum Step {
-    Ask(Box<Login>, Callback),
+enum BatcherMessage {
+    Ask(Box<BackEndLogin>, Callback),
     Answer(Callback, Answer),
 }
 
@@ -34,12 +34,12 @@ impl Batcher {
     }
 
     /// Runs a login on the thread for back ends, and passes its answer to `done`.
-    pub fn spawn(&self, login: Login, done: Callback) {
-        self.0.send(Step::Ask(Box::new(login), done));
+    pub fn spawn(&self, login: BackEndLogin, done: Callback) {
+        self.0.send(BatcherMessage::Ask(Box::new(login), done));
     }
 }
 
-async fn run(inbox: Inbox<Step>, arrival: Arc<Notify>, steps: Sender<Step>) {
+async fn run(inbox: Inbox<BatcherMessage>, arrival: Arc<Notify>, steps: Sender<BatcherMessage>) {
     let (mut taken, mut answers, mut last_asked) = (Vec::new(), Vec::new(), None);
     loop {
         if inbox.may_sleep() {
@@ -50,16 +50,18 @@ async fn run(inbox: Inbox<Step>, arrival: Arc<Notify>, steps: Sender<Step>) {
         let (now, mut is_burst) = (Instant::now(), taken.len() > 1);
         for step in taken.drain(..) {
             match step {
-                Step::Ask(login, done) => {
+                BatcherMessage::Ask(login, done) => {
                     is_burst |= last_asked.replace(now).is_some_and(|last| now - last < WINDOW);
-                    give_way();
+                    yield_if_busy();
                     let steps = steps.clone();
-                    tokio::spawn(in_steps(async move { steps.send(Step::Answer(done, login.run().await)) }));
+                    tokio::spawn(with_cpu_yields(async move {
+                        steps.send(BatcherMessage::Answer(done, login.run().await))
+                    }));
                 }
-                Step::Answer(done, answer) => answers.push((done, answer)),
+                BatcherMessage::Answer(done, answer) => answers.push((done, answer)),
             }
         }
-        wake_once(|| answers.drain(..).for_each(|(done, answer)| done(answer)));
+        defer_wake_ups(|| answers.drain(..).for_each(|(done, answer)| done(answer)));
         if is_burst {
             tokio::time::sleep(WINDOW).await;
         }

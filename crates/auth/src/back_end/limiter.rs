@@ -1,4 +1,4 @@
-//! Limits the time and number of the requests to a back end, merges equal ones, and applies the circuit breaker.
+//! Limits the duration and number of requests to a back end, merges identical requests, and applies the circuit breaker.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -17,17 +17,17 @@ use super::error_streak::ErrorStreak;
 use super::{BackEnd, ClientProfile, LoginAnswer};
 use crate::method::{Answer, Denial, UNDECIDED};
 
-/// Requests that a back end gets at a time. The others wait.
+/// Maximum number of concurrent requests to a back end. Further requests wait.
 const AT_A_TIME: usize = 512;
-/// Requests that may wait, besides those that are asked. A client of a later one is told that the server is busy.
+/// Maximum number of pending requests of one kind (login or ACL). Further requests fail at once.
 const WAITING_MAX: usize = 50_000;
-/// Longest wait until a request is sent. Clients give up soon after.
+/// Maximum time that a request waits before it is sent. Clients give up soon after this time anyway.
 const WAIT_LIMIT: Duration = Duration::from_secs(15);
-/// Least time for an answer, which includes the wait for a free connection and for a slow hash. See [`BackEnd::time_limit`].
+/// Minimum timeout of a request, including the wait for a free connection and a slow hash. See [`BackEnd::time_limit`].
 const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(15);
 
-/// A back end behind its limiter.
-pub(crate) struct Limiter {
+/// A back end wrapped with concurrency limits, timeouts and a circuit breaker.
+pub(crate) struct BackEndLimiter {
     pub back_end: Arc<dyn BackEnd>,
     free: Semaphore,
     breaker: Mutex<CircuitBreaker>,
@@ -41,7 +41,7 @@ pub(crate) struct Limiter {
 type LoginKey = (ClientProfile, Option<Vec<u8>>);
 type AclKey = (ClientProfile, Operation, String);
 
-/// Requests in flight, each with those who wait for the same answer.
+/// Requests in flight, each with the other callers that wait for the same answer.
 type InFlight<Request, T> = HashMap<Arc<Request>, Vec<oneshot::Sender<Result<T, Fault>>>, RandomState>;
 
 #[derive(Default)]
@@ -51,23 +51,23 @@ struct Metrics {
     microseconds: AtomicU64,
 }
 
-/// Metrics of a back end, for metrics and alarms.
+/// The counters and state of a back end, as reported in metrics and alarms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackEndMetrics {
     pub name: &'static str,
     /// Requests that were answered or have failed.
     pub requests: u64,
     pub errors: u64,
-    /// Time that its answers have taken.
+    /// Total response time of all requests, in microseconds.
     pub microseconds: u64,
     pub in_flight: u64,
     /// The last error, while the back end does not answer, or fails for all clients.
     pub down: Option<String>,
 }
 
-impl Limiter {
-    pub fn new(back_end: Arc<dyn BackEnd>) -> Limiter {
-        Limiter {
+impl BackEndLimiter {
+    pub fn new(back_end: Arc<dyn BackEnd>) -> BackEndLimiter {
+        BackEndLimiter {
             back_end,
             free: Semaphore::new(AT_A_TIME),
             breaker: Mutex::default(),
@@ -79,9 +79,10 @@ impl Limiter {
         }
     }
 
-    /// See [`BackEnd::login_at_once`]. Only a request that goes the usual way ends a pause or an alarm.
-    pub fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
-        let answer = self.back_end.login_at_once(client, password)?;
+    /// See [`BackEnd::try_login_inline`]. Skipped after errors: only a normal request closes the breaker or clears the
+    /// alarm.
+    pub fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+        let answer = self.back_end.try_login_inline(client, password)?;
         self.breaker.try_lock().filter(|breaker| !breaker.is_open()).map(drop)?;
         self.login_errors.try_lock()?.is_empty().then_some(())?;
         self.metrics.requests.fetch_add(1, Ordering::Relaxed);
@@ -93,14 +94,15 @@ impl Limiter {
         client: ClientProfile,
         password: Option<Vec<u8>>,
     ) -> Result<LoginAnswer, Fault> {
-        let request = Arc::new((client.at_any_port(), password));
+        let request = Arc::new((client.without_source_port(), password));
         let (client, password) = &*request;
-        let answer =
-            self.ask_once(&self.logins, &request, || self.back_end.login(client, password.as_deref())).await;
+        let answer = self
+            .send_deduplicated(&self.logins, &request, || self.back_end.login(client, password.as_deref()))
+            .await;
         let is_undecided =
             matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
         let undecided = is_undecided.then(|| Fault::BadAnswer(UNDECIDED.into()));
-        self.login_errors.lock().note(client, answer.as_ref().err().or(undecided.as_ref()));
+        self.login_errors.lock().record_outcome(client, answer.as_ref().err().or(undecided.as_ref()));
         answer
     }
 
@@ -110,20 +112,22 @@ impl Limiter {
         operation: Operation,
         topic: &str,
     ) -> Result<Option<Verdict>, Fault> {
-        let request = Arc::new((client.clone().at_any_port(), operation, topic.to_owned()));
+        let request = Arc::new((client.clone().without_source_port(), operation, topic.to_owned()));
         let answer = self
-            .ask_once(&self.acl_requests, &request, || self.back_end.authorize(client, operation, topic))
+            .send_deduplicated(&self.acl_requests, &request, || {
+                self.back_end.authorize(client, operation, topic)
+            })
             .await;
-        self.acl_errors.lock().note(client, answer.as_ref().err());
+        self.acl_errors.lock().record_outcome(client, answer.as_ref().err());
         answer
     }
 
-    /// Returns the time after which each request has its answer or its error.
+    /// Returns the maximum time until a request gets its answer or an error.
     pub fn time_limit(&self) -> Duration {
-        self.answer_limit().saturating_add(WAIT_LIMIT)
+        self.response_timeout().saturating_add(WAIT_LIMIT)
     }
 
-    fn answer_limit(&self) -> Duration {
+    fn response_timeout(&self) -> Duration {
         self.back_end.time_limit().max(ANSWER_LIMIT_MIN)
     }
 
@@ -139,13 +143,13 @@ impl Limiter {
             down: breaker
                 .is_open()
                 .then(|| breaker.last_error().to_owned())
-                .or_else(|| self.login_errors.lock().alarm())
-                .or_else(|| self.acl_errors.lock().alarm()),
+                .or_else(|| self.login_errors.lock().alarm_error())
+                .or_else(|| self.acl_errors.lock().alarm_error()),
         }
     }
 
-    /// Sends a request, or waits for the answer if the same one is in flight.
-    async fn ask_once<Request: Hash + Eq, T: Clone, Asking>(
+    /// Sends a request, or waits for the answer to an identical request that is in flight.
+    async fn send_deduplicated<Request: Hash + Eq, T: Clone, Asking>(
         &self,
         in_flight: &Mutex<InFlight<Request, T>>,
         request: &Arc<Request>,
@@ -175,21 +179,21 @@ impl Limiter {
         if let Some(answer) = answer {
             return answer.await.unwrap_or_else(|_| Err(Fault::NoAnswer("the question was dropped".into())));
         }
-        let answer = self.ask(ask).await;
+        let answer = self.send_within_limits(ask).await;
         for waiting in in_flight.lock().remove(request).unwrap_or_default() {
             let _ = waiting.send(answer.clone());
         }
         answer
     }
 
-    async fn ask<T, Asking>(&self, ask: impl FnOnce() -> Asking) -> Result<T, Fault>
+    async fn send_within_limits<T, Asking>(&self, ask: impl FnOnce() -> Asking) -> Result<T, Fault>
     where
         Asking: Future<Output = Result<T, Fault>>,
     {
         let Ok(_turn) = tokio::time::timeout(WAIT_LIMIT, self.free.acquire()).await else {
             return Err(Fault::NoAnswer("it answers too slowly for so many questions".into()));
         };
-        let limit = self.answer_limit();
+        let limit = self.response_timeout();
         self.breaker.lock().admit()?;
         let began = Instant::now();
         let answer = match tokio::time::timeout(limit, ask()).await {
@@ -198,16 +202,16 @@ impl Limiter {
         };
         self.metrics.requests.fetch_add(1, Ordering::Relaxed);
         self.metrics.microseconds.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-        self.note(answer.as_ref().err());
+        self.record_outcome(answer.as_ref().err());
         answer
     }
 
-    fn note(&self, error: Option<&Fault>) {
+    fn record_outcome(&self, error: Option<&Fault>) {
         let mut breaker = self.breaker.lock();
         if let Some(error) = error {
             self.metrics.errors.fetch_add(1, Ordering::Relaxed);
-            if error.why() != breaker.last_error() {
-                let (back_end, error) = (self.back_end.name(), error.why());
+            if error.reason() != breaker.last_error() {
+                let (back_end, error) = (self.back_end.name(), error.reason());
                 tracing::warn!(back_end, error, "a question about a client has failed");
             }
         }
@@ -222,15 +226,15 @@ impl Limiter {
 }
 
 /// A login that a shard hands to the thread for back ends.
-pub(super) struct Login {
-    pub limiter: Arc<Limiter>,
+pub(super) struct BackEndLogin {
+    pub limiter: Arc<BackEndLimiter>,
     pub client: ClientProfile,
     pub password: Option<Vec<u8>>,
 }
 
-impl Login {
+impl BackEndLogin {
     pub async fn run(self) -> Answer {
         let answer = self.limiter.login(self.client, self.password).await;
-        answer.map_or_else(|fault| Answer::Failed(fault.why().to_owned()), Answer::from)
+        answer.map_or_else(|fault| Answer::Failed(fault.reason().to_owned()), Answer::from)
     }
 }

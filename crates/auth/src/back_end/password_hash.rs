@@ -1,4 +1,4 @@
-//! Password hashes in the user's own systems, as `auth.NAME.password_hash` of EMQ X 4.4 names them.
+//! Password hashes stored in external back ends, as the setting `auth.NAME.password_hash` of EMQ X 4.4 describes them.
 
 use std::sync::LazyLock;
 
@@ -6,25 +6,25 @@ use bcrypt::HashParts;
 use connectors::Fault;
 use tokio::sync::Semaphore;
 
-use crate::passwords::{LegacyHash, PASSWORD_BYTES_MAX, hex, is_equal};
+use crate::passwords::{LegacyHash, PASSWORD_BYTES_MAX, constant_time_eq, hex};
 
-/// Highest accepted cost of a bcrypt hash. One more doubles the time; 15 takes some seconds.
+/// Maximum accepted cost of a bcrypt hash. Each increment doubles the time; a cost of 15 takes some seconds.
 const BCRYPT_COST_MAX: u32 = 15;
 /// Characters of the version, the cost and the salt at the beginning of a bcrypt hash.
 const BCRYPT_SALT_CHARS: usize = 29;
 /// Longest accepted key of pbkdf2, in bytes.
 const KEY_BYTES_MAX: usize = 1_024;
 
-/// Slow hashes that are computed at the same time. Half of the cores stay free for the shards.
+/// Limits the number of slow hashes that are computed concurrently. Half of the cores stay free for the shards.
 static SLOW: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))
 });
 
-/// The way in which a system hashes passwords.
+/// The password hashing scheme that a back end uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PasswordHash {
-    Digest(LegacyHash, Salt),
-    /// The hash contains its salt. If `has_salt`, a column of its own has the salt too.
+    Digest(LegacyHash, SaltPosition),
+    /// A bcrypt hash, which contains its salt. If `has_salt`, the back end also returns the salt in a separate column.
     Bcrypt {
         has_salt: bool,
     },
@@ -37,7 +37,7 @@ pub(crate) enum PasswordHash {
 
 /// Position of the salt in the text that is hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Salt {
+pub(crate) enum SaltPosition {
     None,
     Before,
     After,
@@ -57,20 +57,20 @@ pub(crate) enum Mac {
 }
 
 impl PasswordHash {
-    /// Reads a setting of 4.4, such as `sha256` or `salt,md5`.
+    /// Parses a `password_hash` setting of EMQ X 4.4, such as `sha256` or `salt,md5`.
     ///
     /// # Errors
-    /// A text for the operator, to be put behind the name of the setting.
+    /// A message for the operator, which the caller puts after the name of the setting.
     pub fn parse(setting: &str) -> Result<PasswordHash, String> {
         let words: Vec<&str> = setting.split(',').map(str::trim).collect();
         let digest = |word: &str, salt| LegacyHash::parse(word).map(|hash| PasswordHash::Digest(hash, salt));
         let parsed = match *words {
             ["bcrypt"] => Some(PasswordHash::Bcrypt { has_salt: false }),
             ["salt", "bcrypt"] | ["bcrypt", "salt"] => Some(PasswordHash::Bcrypt { has_salt: true }),
-            ["pbkdf2", mac, rounds, bytes] => pbkdf2(mac, rounds, bytes),
-            [word] => digest(word, Salt::None),
-            ["salt", word] => digest(word, Salt::Before),
-            [word, "salt"] => digest(word, Salt::After),
+            ["pbkdf2", mac, rounds, bytes] => parse_pbkdf2(mac, rounds, bytes),
+            [word] => digest(word, SaltPosition::None),
+            ["salt", word] => digest(word, SaltPosition::Before),
+            [word, "salt"] => digest(word, SaltPosition::After),
             _ => None,
         };
         parsed.ok_or_else(|| {
@@ -81,10 +81,10 @@ impl PasswordHash {
         })
     }
 
-    /// Returns whether a stored hash was made from this password. A client without a password has never the right one.
+    /// Returns whether a stored hash was made from this password. A missing password never matches.
     ///
-    /// bcrypt and pbkdf2 take milliseconds on purpose: they run on other threads, as many at a time as half of the cores. Needs a
-    /// tokio runtime.
+    /// bcrypt and pbkdf2 are slow on purpose, so they run on other threads, using at most half of the cores. Needs a tokio
+    /// runtime.
     ///
     /// # Errors
     /// The setting needs a salt that the system has not sent, or the hash takes too long to compute.
@@ -97,10 +97,12 @@ impl PasswordHash {
         let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
             return Ok(false);
         };
-        let needs_salt =
-            !matches!(self, PasswordHash::Digest(_, Salt::None) | PasswordHash::Bcrypt { has_salt: false });
+        let needs_salt = !matches!(
+            self,
+            PasswordHash::Digest(_, SaltPosition::None) | PasswordHash::Bcrypt { has_salt: false }
+        );
         let salt = match salt {
-            // 4.4 refuses such clients too: the query and the setting do not belong together.
+            // An unexpected salt means that the query and the setting do not match. EMQ X 4.4 refuses such clients too.
             Some(_) if !needs_salt => return Ok(false),
             None if needs_salt => {
                 return Err(Fault::BadAnswer("password_hash needs a salt, but the answer has none".into()));
@@ -110,11 +112,11 @@ impl PasswordHash {
         match self {
             PasswordHash::Digest(hash, position) => {
                 let digest = match position {
-                    Salt::None => hash.digest(password),
-                    Salt::Before => hash.digest(&[salt, password].concat()),
-                    Salt::After => hash.digest(&[password, salt].concat()),
+                    SaltPosition::None => hash.digest(password),
+                    SaltPosition::Before => hash.digest(&[salt, password].concat()),
+                    SaltPosition::After => hash.digest(&[password, salt].concat()),
                 };
-                Ok(is_equal(&digest, stored))
+                Ok(constant_time_eq(&digest, stored))
             }
             PasswordHash::Bcrypt { has_salt } => {
                 let has_its_salt = salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt);
@@ -130,17 +132,17 @@ impl PasswordHash {
                     )));
                 }
                 let (stored, password) = (stored.to_owned(), password.to_owned());
-                slow(move || bcrypt::verify(password, &stored).unwrap_or(false)).await
+                compute_slow_hash(move || bcrypt::verify(password, &stored).unwrap_or(false)).await
             }
             PasswordHash::Pbkdf2 { mac, rounds, key_bytes } => {
                 if stored.len() != 2 * key_bytes {
                     return Ok(false);
                 }
                 let (stored, salt, password) = (stored.to_owned(), salt.to_owned(), password.to_owned());
-                slow(move || {
+                compute_slow_hash(move || {
                     let mut key = vec![0; key_bytes];
                     mac.derive(&password, &salt, rounds, &mut key);
-                    is_equal(hex(&key).as_bytes(), &stored)
+                    constant_time_eq(hex(&key).as_bytes(), &stored)
                 })
                 .await
             }
@@ -148,7 +150,7 @@ impl PasswordHash {
     }
 }
 
-fn pbkdf2(mac: &str, rounds: &str, bytes: &str) -> Option<PasswordHash> {
+fn parse_pbkdf2(mac: &str, rounds: &str, bytes: &str) -> Option<PasswordHash> {
     let mac = match mac {
         "md4" => Mac::Md4,
         "md5" => Mac::Md5,
@@ -181,12 +183,12 @@ impl Mac {
     }
 }
 
-/// Computes a slow hash on another thread, when it is its turn.
-async fn slow(compute: impl FnOnce() -> bool + Send + 'static) -> Result<bool, Fault> {
+/// Computes a slow hash on a blocking thread, once the concurrency limit allows it.
+async fn compute_slow_hash(compute: impl FnOnce() -> bool + Send + 'static) -> Result<bool, Fault> {
     let failed = || Fault::BadAnswer("a password hash could not be computed".into());
     let turn = SLOW.acquire().await.map_err(|_| failed())?;
     let work = move || {
-        // Ends with the work, also if nobody waits for it any more.
+        // Hold the permit until the hash is computed, even if the caller no longer waits.
         let _turn = turn;
         compute()
     };

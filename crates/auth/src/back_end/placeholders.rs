@@ -1,17 +1,17 @@
-//! Placeholders for the names of a client.
+//! Placeholders such as `%u` and `%c`, which stand for a client's user name, client id or certificate names.
 
 use broker::access::Verdict;
-use broker::access::rules::covers;
+use broker::access::rules::filter_covers;
 
 use super::ClientProfile;
 
-/// Fills `%u`, `%c`, `%C` and `%d` in. A name that the client does not have leaves its placeholder.
+/// Replaces `%u`, `%c`, `%C` and `%d` with the client's values. A placeholder without a value stays unchanged.
 pub(crate) fn fill(text: &str, client: &ClientProfile) -> String {
-    fill_with(text, |placeholder| name(placeholder, client))
+    fill_with(text, |placeholder| placeholder_value(placeholder, client))
 }
 
-/// Returns the name of a client for a placeholder.
-pub(crate) fn name(placeholder: char, client: &ClientProfile) -> Option<&str> {
+/// Returns the client's value for the letter of a placeholder.
+pub(crate) fn placeholder_value(placeholder: char, client: &ClientProfile) -> Option<&str> {
     match placeholder {
         'u' => client.username.as_deref(),
         'c' => Some(&client.client_id),
@@ -34,15 +34,15 @@ fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
     filled
 }
 
-/// Returns whether a filter that a client may use covers a topic or a filter. Unlike those of other rules, its placeholders may be
-/// a part of a level, as in `dev-%c/#`. Names with wildcards or of several levels get nothing by them.
-pub(crate) fn allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
+/// Returns whether the permitted `filter` covers a topic or a filter. Unlike in other rules, a placeholder may be part of a
+/// level, as in `dev-%c/#`. Such a filter allows nothing to a client whose name contains a wildcard or a `/`.
+pub(crate) fn filter_allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
     let client = client.as_subject();
     let is_part = |level: &str| {
         (level.contains("%u") || level.contains("%c")) && !["%u", "%c", "%cida", "%cna"].contains(&level)
     };
     if !filter.split('/').any(is_part) {
-        return covers(filter, topic, &client, Verdict::Allow);
+        return filter_covers(filter, topic, &client, Verdict::Allow);
     }
     let names = |placeholder| match placeholder {
         'u' => client.username,
@@ -54,7 +54,8 @@ pub(crate) fn allows(filter: &str, topic: &str, client: &ClientProfile) -> bool 
     }
     let level = |level: &str| if is_part(level) { fill_with(level, names) } else { level.to_owned() };
     let filled = filter.split('/').map(level).collect::<Vec<_>>().join("/");
-    filled.starts_with('$') == filter.starts_with('$') && covers(&filled, topic, &client, Verdict::Allow)
+    filled.starts_with('$') == filter.starts_with('$')
+        && filter_covers(&filled, topic, &client, Verdict::Allow)
 }
 
 #[cfg(test)]
@@ -84,7 +85,7 @@ mod tests {
 
     #[test]
     fn names_in_a_part_of_a_level_give_no_more_than_that_level() {
-        let allows = |filter, id, topic| allows(filter, topic, &client(id, Some("$S")));
+        let allows = |filter, id, topic| filter_allows(filter, topic, &client(id, Some("$S")));
         assert!(allows("dev-%c/#", "d1", "dev-d1/x"));
         assert!(!allows("dev-%c/#", "d1", "dev-d2/x"));
         assert!(!allows("dev-%c", "a/b", "dev-a/b"));

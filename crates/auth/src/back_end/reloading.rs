@@ -1,4 +1,4 @@
-//! Opens a back end anew when a file that its settings name has changed: a password, another secret, a key, a certificate.
+//! Reopens a back end when a file named in its settings has changed: a password, another secret, a key or a certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::time::Instant;
 
-use super::{Answering, BackEnd, ClientProfile, LoginAnswer};
+use super::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer};
 use crate::methods;
 
-/// Shortest time between two looks at the files.
+/// Minimum time between two checks for changed files.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// A back end whose settings name files. It looks at them when it is asked.
-pub(crate) struct Reloading {
+/// A back end whose settings name files. It checks them for changes when it receives a request.
+pub(crate) struct ReloadingBackEnd {
     name: &'static str,
-    /// A copy, as shards read it and must not wait for the lock.
+    /// A copy of the back end's time limit, because shards read it and must not wait for the lock.
     time_limit: Duration,
     source: BackEndSource,
     state: Mutex<State>,
@@ -26,27 +26,32 @@ pub(crate) struct Reloading {
 
 struct State {
     open: Arc<dyn BackEnd>,
-    /// The files as they were before `open` or its failed successor has read them.
+    /// The versions of the files just before the last attempt to open the back end, whether it succeeded or failed.
     versions: FileVersions,
     looked_at: Instant,
 }
 
-impl Reloading {
+impl ReloadingBackEnd {
     /// # Errors
     /// A text for the operator: the back end cannot be opened.
-    pub fn new(source: BackEndSource) -> Result<Reloading, String> {
-        let (versions, looked_at) = (FileVersions::of(&source.files), Instant::now());
+    pub fn new(source: BackEndSource) -> Result<ReloadingBackEnd, String> {
+        let (versions, looked_at) = (FileVersions::from_paths(&source.files), Instant::now());
         let open = methods::open(&source)?;
         let (name, time_limit) = (open.name(), open.time_limit());
-        Ok(Reloading { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
+        Ok(ReloadingBackEnd {
+            name,
+            time_limit,
+            source,
+            state: Mutex::new(State { open, versions, looked_at }),
+        })
     }
 
-    /// Returns the back end for the next request. Requests in flight keep the one that they have.
+    /// Returns the back end for the next request, reopened if its files changed. Requests in flight keep the old instance.
     fn current(&self) -> Arc<dyn BackEnd> {
         let mut state = self.state.lock();
         if state.looked_at.elapsed() >= PAUSE {
             state.looked_at = Instant::now();
-            let versions = FileVersions::of(&self.source.files);
+            let versions = FileVersions::from_paths(&self.source.files);
             if versions != state.versions {
                 state.versions = versions;
                 match methods::open(&self.source) {
@@ -66,7 +71,7 @@ impl Reloading {
     }
 }
 
-impl BackEnd for Reloading {
+impl BackEnd for ReloadingBackEnd {
     fn name(&self) -> &'static str {
         self.name
     }
@@ -79,15 +84,15 @@ impl BackEnd for Reloading {
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         let open = self.current();
         Box::pin(async move { open.login(client, password).await })
     }
 
-    /// A shard must not wait for files, so the request that looks at them goes the usual way.
-    fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+    /// A shard must not block on files, so this returns `None` when a file check is due, and the back-end thread takes over.
+    fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
         let open = self.state.try_lock().filter(|state| state.looked_at.elapsed() < PAUSE)?.open.clone();
-        open.login_at_once(client, password)
+        open.try_login_inline(client, password)
     }
 
     fn looks_up_acl_of(&self, client: &ClientProfile) -> bool {
@@ -103,7 +108,7 @@ impl BackEnd for Reloading {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         let open = self.current();
         Box::pin(async move { open.authorize(client, operation, topic).await })
     }
@@ -116,7 +121,7 @@ mod tests {
     use super::*;
 
     /// Lets the next request look at the files, and returns whether it gets another back end.
-    fn is_another(back_end: &Reloading) -> bool {
+    fn is_another(back_end: &ReloadingBackEnd) -> bool {
         let before = back_end.state.lock().open.clone();
         back_end.state.lock().looked_at -= PAUSE;
         !Arc::ptr_eq(&before, &back_end.current())
@@ -145,7 +150,7 @@ mod tests {
         let settings = config::load(root.path(), &config::Environment::default()).expect("valid settings");
         let [source] = settings.back_ends.all.as_slice() else { panic!("one back end") };
         assert_eq!(source.files, ["key.pem", "secret"].map(|file| root.path().join(file)));
-        let back_end = Reloading::new(source.clone()).expect("it opens");
+        let back_end = ReloadingBackEnd::new(source.clone()).expect("it opens");
         assert!(!is_another(&back_end), "nothing has changed");
         for (file, text, expected) in [
             ("secret", b"two".to_vec(), true),

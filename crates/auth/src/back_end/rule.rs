@@ -9,27 +9,27 @@ use serde_json::Value;
 use super::ClientProfile;
 use crate::restriction::Restriction;
 
-/// Reads rules, of which the first one that fits decides.
+/// Parses a list of ACL rules. The first rule that matches decides.
 ///
 /// # Errors
-/// A rule has no sense. As it may deny the operation, the others do not count either.
-pub(crate) fn rules(list: &[Value]) -> Result<Rules, String> {
-    list.iter().map(rule).collect::<Result<_, _>>().map(Rules)
+/// A rule is invalid. Because that rule might deny the operation, the whole list is rejected.
+pub(crate) fn parse_rules(list: &[Value]) -> Result<Rules, String> {
+    list.iter().map(parse_rule).collect::<Result<_, _>>().map(Rules)
 }
 
-/// Reads rules and asks them.
+/// Parses the ACL rules, and returns the verdict of the first one that matches the operation.
 pub(crate) fn decide(
     list: &[Value],
     client: &ClientProfile,
     operation: Operation,
     topic: &str,
 ) -> Result<Option<Verdict>, Fault> {
-    let rules = rules(list).map_err(|why| Fault::BadAnswer(format!("a rule cannot be used: {why}")))?;
-    Ok(rules.first(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
+    let rules = parse_rules(list).map_err(|why| Fault::BadAnswer(format!("a rule cannot be used: {why}")))?;
+    Ok(rules.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
 }
 
 /// Reads the field `action`.
-pub(crate) fn operations(action: &Value) -> Result<Operations, String> {
+pub(crate) fn parse_operations(action: &Value) -> Result<Operations, String> {
     match action.as_str() {
         Some("publish") => Ok(Operations::Publish),
         Some("subscribe") => Ok(Operations::Subscribe),
@@ -38,7 +38,7 @@ pub(crate) fn operations(action: &Value) -> Result<Operations, String> {
     }
 }
 
-fn rule(rule: &Value) -> Result<Rule, String> {
+fn parse_rule(rule: &Value) -> Result<Rule, String> {
     let verdict = match rule["permission"].as_str() {
         Some("allow") => Verdict::Allow,
         Some("deny") => Verdict::Deny,
@@ -51,14 +51,14 @@ fn rule(rule: &Value) -> Result<Rule, String> {
     Ok(Rule {
         verdict,
         clients: ClientMatcher::All,
-        operations: operations(&rule["action"])?,
-        conditions: Restriction::of_fields(rule)?.conditions(),
-        topics: topics.iter().map(filter).collect::<Result<_, _>>()?,
+        operations: parse_operations(&rule["action"])?,
+        conditions: Restriction::from_json_fields(rule)?.conditions(),
+        topics: topics.iter().map(parse_topic_filter).collect::<Result<_, _>>()?,
     })
 }
 
-/// Other placeholders of EMQX 5 are refused: as plain text they would keep a rule from denying anything.
-fn filter(topic: &Value) -> Result<Topics, String> {
+/// Parses a rule's topic. Unsupported EMQX 5 placeholders are errors: as literal text they would disable a deny rule.
+fn parse_topic_filter(topic: &Value) -> Result<Topics, String> {
     let text = topic.as_str().ok_or_else(|| format!("topic is {topic}, not a topic filter"))?;
     let Topics::Filter(filter) = Topics::parse(text) else { return Ok(Topics::parse(text)) };
     let levels = filter.split('/').map(|level| match level {

@@ -1,7 +1,7 @@
-//! A URL or query for the ACL that is still the shipped one and was never answered.
+//! Handles an ACL URL or query that still has its default (shipped) value and has never been answered.
 //!
-//! Many installations of EMQ X 4.4 set up logins only, and 4.4 passes over the failure of the shipped ACL line. This node does
-//! so until the first answer. From then on a failure is an outage, also after a restart (ADR 0029).
+//! Many installations of EMQ X 4.4 configure only authentication, and 4.4 ignores failures of the default ACL query. This
+//! node ignores them until the first answer. From then on a failure is an outage, even after a restart (ADR 0029).
 
 use std::fs::File;
 use std::io;
@@ -14,23 +14,23 @@ use config::ShippedLine;
 use connectors::Fault;
 use parking_lot::Mutex;
 
-use super::limiter::Limiter;
+use super::limiter::BackEndLimiter;
 use super::{BackEnd, ClientProfile};
 
-/// A shipped ACL line until its first answer.
-pub(crate) struct Trial {
-    /// A limiter of its own: the failures of this line must not pause the logins.
-    pub limiter: Limiter,
+/// The state of a default ACL query or URL, whose failures are ignored until its first answer.
+pub(crate) struct DefaultAclTrial {
+    /// A separate limiter, so that failures of this ACL query do not open the circuit breaker for logins.
+    pub limiter: BackEndLimiter,
     line: ShippedLine,
     /// An empty file that records the first answer.
     marker: PathBuf,
     is_answered: AtomicBool,
-    /// The version of all ACL entries. A new one empties the caches of the clients.
+    /// The version of all ACL entries. Incrementing it invalidates the ACL caches of the clients.
     acl_version: Arc<AtomicU32>,
     first_error: Mutex<Option<String>>,
 }
 
-/// A shipped ACL line that has only failed so far.
+/// A default ACL query or URL that has never succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnansweredAcl {
     pub back_end: &'static str,
@@ -38,17 +38,17 @@ pub struct UnansweredAcl {
     pub error: String,
 }
 
-impl Trial {
-    /// Returns `None` if the line was answered before, or if the disk cannot tell.
+impl DefaultAclTrial {
+    /// Returns `None` if the marker file shows that the query was answered before, or if the marker cannot be checked.
     pub fn new(
         back_end: &Arc<dyn BackEnd>,
         line: ShippedLine,
         data_dir: &Path,
         acl_version: Arc<AtomicU32>,
-    ) -> Option<Trial> {
+    ) -> Option<DefaultAclTrial> {
         let marker = data_dir.join(format!("{}.answered", line.key));
-        matches!(marker.try_exists(), Ok(false)).then(|| Trial {
-            limiter: Limiter::new(back_end.clone()),
+        matches!(marker.try_exists(), Ok(false)).then(|| DefaultAclTrial {
+            limiter: BackEndLimiter::new(back_end.clone()),
             line,
             marker,
             is_answered: AtomicBool::new(false),
@@ -61,7 +61,7 @@ impl Trial {
         self.is_answered.load(Ordering::Relaxed)
     }
 
-    /// Asks the back end. A failure before the first answer leaves the decision to the next source.
+    /// Queries the back end. A failure before its first answer leaves the decision to the next ACL source.
     pub async fn authorize(
         &self,
         client: &ClientProfile,
@@ -75,7 +75,7 @@ impl Trial {
             Ok(_) => {
                 self.is_answered.store(true, Ordering::Relaxed);
                 if self.first_error.lock().is_some() {
-                    // The other sources have decided instead so far.
+                    // Invalidate the ACL caches: they hold decisions that other sources made while this query failed.
                     self.acl_version.fetch_add(1, Ordering::Release);
                 }
                 if let Err(error) = self.write_marker() {
@@ -83,17 +83,18 @@ impl Trial {
                     tracing::error!(%file, %error, "the first answer about rights cannot be recorded");
                 }
             }
-            // The unusable rows of this client may be denials. They do not end the trial, or one client could lock out all.
+            // This client's unusable rows may be denials. They do not end the trial, or one client could lock out all
+            // others.
             Err(Fault::BadAnswer(_)) => {}
             Err(fault) => {
-                self.first_error.lock().get_or_insert_with(|| fault.why().to_owned());
+                self.first_error.lock().get_or_insert_with(|| fault.reason().to_owned());
                 return Ok(None);
             }
         }
         answer
     }
 
-    /// Blocks the thread of the back ends, once in the life of an installation.
+    /// Creates the marker file. This blocks the back-end thread, but only once in the life of an installation.
     fn write_marker(&self) -> io::Result<()> {
         File::create(&self.marker)?;
         self.marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())

@@ -9,16 +9,16 @@ use platform::background;
 use tokio::runtime::{Builder, Handle};
 
 use super::batching::Batcher;
-use super::limiter::{BackEndMetrics, Limiter, Login};
-use super::shipped_acl::{Trial, UnansweredAcl};
+use super::limiter::{BackEndLimiter, BackEndLogin, BackEndMetrics};
+use super::shipped_acl::{DefaultAclTrial, UnansweredAcl};
 use super::{BackEnd, ClientProfile};
-use crate::method::{Check, LoginRequest, Method};
+use crate::method::{CheckOutcome, LoginRequest, Method};
 
-/// Tokio wakes its own thread by a system call for each timer that is the nearest one. This timer keeps the time limits of requests
-/// from being that.
+/// Period of a dummy timer. Tokio makes a wake-up system call whenever a new timer becomes the earliest one. The dummy timer
+/// always expires before the request timeouts, so they never cause that call.
 const NEAREST_TIMER: Duration = Duration::from_secs(1);
 
-/// The thread that asks the back ends.
+/// The thread that sends the requests to all back ends.
 pub(crate) struct BackEndThread {
     pub runtime: Handle,
     batcher: Batcher,
@@ -28,13 +28,13 @@ impl BackEndThread {
     /// Starts the thread.
     pub fn start() -> Result<BackEndThread, String> {
         let runtime =
-            Builder::new_current_thread().enable_all().on_thread_unpark(background::woke_up).build();
+            Builder::new_current_thread().enable_all().on_thread_unpark(background::record_wake_up).build();
         let runtime = runtime.map_err(|error| format!("the thread for logins: {error}"))?;
         runtime.spawn(platform::allocator::release_periodically());
         let handle = runtime.handle().clone();
         let run = move || {
-            // A fleet that logs in at once must not delay the messages of connected clients.
-            background::enter();
+            // Low priority: a mass login must not delay the messages of connected clients.
+            background::lower_thread_priority();
             runtime.block_on(async {
                 loop {
                     tokio::time::sleep(NEAREST_TIMER).await;
@@ -46,21 +46,21 @@ impl BackEndThread {
         Ok(BackEndThread { batcher: Batcher::start(&handle), runtime: handle })
     }
 
-    /// Puts a back end behind its limiter.
-    pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<Trial>) -> Arc<OpenBackEnd> {
+    /// Wraps a back end in its request limiter, and connects it to this thread.
+    pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclTrial>) -> Arc<OpenBackEnd> {
         Arc::new(OpenBackEnd {
             batcher: self.batcher.clone(),
-            limiter: Arc::new(Limiter::new(back_end)),
+            limiter: Arc::new(BackEndLimiter::new(back_end)),
             trial,
         })
     }
 }
 
-/// A back end as a login method and an ACL source.
+/// An opened back end, which serves as an authentication method and as an ACL source.
 pub(crate) struct OpenBackEnd {
     batcher: Batcher,
-    pub limiter: Arc<Limiter>,
-    trial: Option<Trial>,
+    pub limiter: Arc<BackEndLimiter>,
+    trial: Option<DefaultAclTrial>,
 }
 
 impl OpenBackEnd {
@@ -105,13 +105,15 @@ impl Method for OpenBackEnd {
         self.limiter.back_end.name()
     }
 
-    fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> Check {
+    fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> CheckOutcome {
         let client = request.profile();
-        if let Some(answer) = self.limiter.login_at_once(&client, request.password) {
-            return Check::Done(answer.into());
+        if let Some(answer) = self.limiter.try_login_inline(&client, request.password) {
+            return CheckOutcome::Done(answer.into());
         }
         let password = request.password.map(<[u8]>::to_vec);
         let (batcher, limiter) = (self.batcher.clone(), self.limiter.clone());
-        Check::Asked(Box::new(move |done| batcher.spawn(Login { limiter, client, password }, done)))
+        CheckOutcome::Asked(Box::new(move |done| {
+            batcher.spawn(BackEndLogin { limiter, client, password }, done)
+        }))
     }
 }

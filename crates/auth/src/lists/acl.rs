@@ -1,4 +1,4 @@
-//! The sorted ACL entries of one holder. Most holders have a few, and some have 100,000.
+//! The sorted ACL entries of one client id or user name, or for all clients. Most lists are short; some have 100,000.
 
 use std::collections::HashMap;
 
@@ -6,12 +6,12 @@ use super::AclEntry;
 
 const RUN_MAX: usize = 64;
 
-/// The oldest come first. Every node has the same order, in whatever order the records arrive.
+/// ACL entries, oldest first. The order is the same on every node, regardless of the order in which records arrive.
 #[derive(Debug, Default)]
 pub(super) struct Acl {
-    /// Lists of at most [`RUN_MAX`] entries, so that an insertion moves few. None is empty.
+    /// Non-empty chunks of at most [`RUN_MAX`] entries, so that an insertion moves only a few entries.
     runs: Vec<Vec<AclEntry>>,
-    /// The times of the entries, by the words of their keys. A holder with a single run needs no such index.
+    /// The creation time of each entry, by key suffix. This index is built only when there is more than one chunk.
     times: HashMap<Box<str>, u64>,
 }
 
@@ -24,12 +24,12 @@ impl Acl {
         self.runs.iter().flatten().rev()
     }
 
-    /// `words` are those of the key behind the holder.
+    /// Removes an entry. `words` is the part of its record key after the kind and name.
     pub fn remove(&mut self, words: &[&str]) {
         let (time, topic) =
             (self.times.remove(&*words.join("\0")), words.first().copied().unwrap_or_default());
         let first = match time {
-            Some(time) => self.runs.partition_point(|run| last_of(run).place() < (time, topic)),
+            Some(time) => self.runs.partition_point(|run| last_of(run).time_and_topic() < (time, topic)),
             None if self.times.is_empty() => 0,
             None => return,
         };
@@ -44,21 +44,21 @@ impl Acl {
         }
     }
 
-    /// No entry may have its key.
+    /// Inserts an entry in sort order. The list must not already contain an entry with the same key.
     pub fn insert(&mut self, entry: AclEntry) {
         if !self.times.is_empty() {
-            self.times.insert(entry.words().into(), entry.created_at);
+            self.times.insert(entry.key_suffix().into(), entry.created_at);
         }
         let Some(last) = self.runs.len().checked_sub(1) else { return self.runs = vec![vec![entry]] };
-        let number = self.runs.partition_point(|run| last_of(run).order() < entry.order()).min(last);
+        let number = self.runs.partition_point(|run| last_of(run).sort_key() < entry.sort_key()).min(last);
         let run = &mut self.runs[number];
-        run.insert(run.partition_point(|other| other.order() < entry.order()), entry);
+        run.insert(run.partition_point(|other| other.sort_key() < entry.sort_key()), entry);
         if run.len() > RUN_MAX {
             let later = run.split_off(RUN_MAX / 2);
             self.runs.insert(number + 1, later);
             if self.times.is_empty() {
                 self.times =
-                    self.runs.iter().flatten().map(|it| (it.words().into(), it.created_at)).collect();
+                    self.runs.iter().flatten().map(|it| (it.key_suffix().into(), it.created_at)).collect();
             }
         }
     }

@@ -18,7 +18,7 @@ use hyper::{Method, Request, StatusCode, Uri};
 use net::http::BODY_BYTES_MAX;
 use serde_json::Value;
 
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit};
 use crate::method::Denial;
 use body::{Body, Decision};
 
@@ -28,7 +28,7 @@ const JSON: &str = "application/json";
 const PLACEHOLDERS: [&str; 13] =
     ["%u", "%c", "%P", "%a", "%r", "%p", "%C", "%d", "%m", "%A", "%t", "%Q", "%R"];
 
-/// A web service that knows clients.
+/// An HTTP service that authenticates and authorizes clients.
 pub(crate) struct WebService {
     login: Option<Endpoint>,
     superuser: Option<Endpoint>,
@@ -37,7 +37,7 @@ pub(crate) struct WebService {
 }
 
 impl WebService {
-    /// Reads the certificate files. The service is asked for the first time when a client connects.
+    /// Reads the certificate files. The service is not contacted until a client connects.
     ///
     /// # Errors
     /// The setting or file that cannot be used, and the reason.
@@ -57,16 +57,16 @@ impl WebService {
         })
     }
 
-    /// Without an answer the client is none.
-    async fn is_superuser(&self, facts: &Facts<'_>) -> bool {
+    /// Queries the superuser endpoint. Returns false if the service does not answer.
+    async fn is_superuser(&self, facts: &PlaceholderValues<'_>) -> bool {
         let Some(endpoint) = &self.superuser else { return false };
-        match endpoint.ask(facts).await {
+        match endpoint.send_request(facts).await {
             Ok(answer) => {
                 answer.is_some_and(|(status, body)| status == StatusCode::OK && body.grants_superuser())
             }
             Err(fault) => {
                 tracing::warn!(
-                    why = fault.why(),
+                    why = fault.reason(),
                     "a client is not a superuser, as the service cannot be asked"
                 );
                 false
@@ -81,24 +81,24 @@ impl BackEnd for WebService {
     }
 
     fn time_limit(&self) -> Duration {
-        request_limit(self.limits)
+        request_time_limit(self.limits)
     }
 
     fn login<'a>(
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
-            let facts = &Facts { client, password, acl: None };
+            let facts = &PlaceholderValues { client, password, acl: None };
             let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
-            let Some((status, said)) = endpoint.ask(facts).await? else {
+            let Some((status, said)) = endpoint.send_request(facts).await? else {
                 return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
             };
             let denial = match status.as_u16() {
                 200 if said.decision() == Decision::Ignore => return Ok(LoginAnswer::Unknown),
                 200 if said.decision() == Decision::Deny => Denial::NotAuthorized,
-                // Without its mountpoint the client would reach the topics of others.
+                // The JSON was truncated and may lack the mountpoint, without which the client could reach others' topics.
                 200 if said.is_cut_json => {
                     let why =
                         format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
@@ -106,7 +106,8 @@ impl BackEnd for WebService {
                 }
                 200 => {
                     let mountpoint = said.mountpoint().map(str::to_owned);
-                    // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
+                    // A service may build the mountpoint from a client's name, and `+` would match every client's
+                    // mountpoint.
                     if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
                         tracing::warn!(
                             url = endpoint.shown,
@@ -121,9 +122,9 @@ impl BackEnd for WebService {
                 400 | 401 => Denial::BadUserNameOrPassword,
                 403 => Denial::NotAuthorized,
                 429 => Denial::Banned,
-                502 | 503 => return Err(endpoint.is_out_of_order(status)),
+                502 | 503 => return Err(endpoint.unavailable_fault(status)),
                 504 => Denial::ServerBusy,
-                // Not a fault of the service: a client with an odd name must not cause a pause.
+                // Not counted as a service failure: a client with an odd name must not open the circuit breaker.
                 _ => {
                     tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
                     Denial::ServerUnavailable
@@ -142,18 +143,20 @@ impl BackEnd for WebService {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
-        let facts = Facts { client, password: None, acl: Some((operation, topic)) };
+    ) -> BackEndFuture<'a, Option<Verdict>> {
+        let facts = PlaceholderValues { client, password: None, acl: Some((operation, topic)) };
         Box::pin(async move {
             let Some(endpoint) = &self.acl else { return Ok(None) };
-            let Some((status, body)) = endpoint.ask(&facts).await? else { return Ok(Some(Verdict::Deny)) };
+            let Some((status, body)) = endpoint.send_request(&facts).await? else {
+                return Ok(Some(Verdict::Deny));
+            };
             match status.as_u16() {
                 200 => Ok(match body.decision() {
                     Decision::Allow => Some(Verdict::Allow),
                     Decision::Deny => Some(Verdict::Deny),
                     Decision::Ignore => None,
                 }),
-                502..=504 => Err(endpoint.is_out_of_order(status)),
+                502..=504 => Err(endpoint.unavailable_fault(status)),
                 _ => Ok(Some(Verdict::Deny)),
             }
         })
@@ -162,7 +165,7 @@ impl BackEnd for WebService {
 
 /// A URL of the service, with its headers and parameters.
 struct Endpoint {
-    /// The URL without a login and a query, for messages.
+    /// The URL without credentials and query string, for log and error messages.
     shown: String,
     /// Path and query.
     target: Uri,
@@ -221,16 +224,16 @@ impl Endpoint {
         })
     }
 
-    /// Sends the request. Returns `None` if it has a password that JSON cannot express, so that it cannot be the right one.
-    async fn ask(&self, facts: &Facts<'_>) -> Result<Option<(StatusCode, Body)>, Fault> {
-        let params = if self.is_json { self.json(facts) } else { Some(self.form(facts)) };
+    /// Sends the request. Returns `None` if the password cannot be expressed in JSON, so that it cannot be the right one.
+    async fn send_request(&self, facts: &PlaceholderValues<'_>) -> Result<Option<(StatusCode, Body)>, Fault> {
+        let params = if self.is_json { self.encode_as_json(facts) } else { Some(self.encode_as_form(facts)) };
         let Some(params) = params else { return Ok(None) };
         let (method, target, body) = if self.is_post {
             (Method::POST, self.target.clone(), Bytes::from(params))
         } else {
             // A URL with a query gets a second `?`, as in 4.4.
             let target = Uri::try_from(format!("{}?{params}", self.target));
-            // Only a very long topic or password makes it invalid.
+            // Only a very long topic or password makes the URI invalid.
             let Ok(target) = target else { return Ok(None) };
             (Method::GET, target, Bytes::new())
         };
@@ -244,19 +247,19 @@ impl Endpoint {
         let answer = self.service.send(request).await;
         let (status, body, header) =
             answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
-        Ok(Some((status, self.read(body, header.as_ref().map_or(&[][..], HeaderValue::as_bytes))?)))
+        Ok(Some((status, self.decode_body(body, header.as_ref().map_or(&[][..], HeaderValue::as_bytes))?)))
     }
 
-    /// A body that cannot be decompressed admits nobody, as it may have a denial.
-    fn read(&self, bytes: Bytes, content_encoding: &[u8]) -> Result<Body, Fault> {
+    /// Decompresses and parses a response body. A body that cannot be decompressed is an error, as it may hold a denial.
+    fn decode_body(&self, bytes: Bytes, content_encoding: &[u8]) -> Result<Body, Fault> {
         let shown = &self.shown;
         let bytes = encoding::decode(bytes, content_encoding).map_err(|name| {
             Fault::BadAnswer(format!("{shown} answered with a body in {name} that cannot be decompressed"))
         })?;
-        Ok(Body::read(&bytes))
+        Ok(Body::parse(&bytes))
     }
 
-    fn form(&self, facts: &Facts<'_>) -> String {
+    fn encode_as_form(&self, facts: &PlaceholderValues<'_>) -> String {
         let mut text = String::with_capacity(256);
         for (name, param) in &self.params {
             if !text.is_empty() {
@@ -269,8 +272,8 @@ impl Endpoint {
         text
     }
 
-    /// Returns an object of texts in the order of the parameters, or `None` if one of them is not a text.
-    fn json(&self, facts: &Facts<'_>) -> Option<String> {
+    /// Encodes the parameters, in order, as a JSON object of strings. Returns `None` if a value is not valid UTF-8.
+    fn encode_as_json(&self, facts: &PlaceholderValues<'_>) -> Option<String> {
         let mut text = String::with_capacity(256);
         for (name, param) in &self.params {
             let value = facts.value(param);
@@ -282,12 +285,12 @@ impl Endpoint {
         Some(text)
     }
 
-    fn is_out_of_order(&self, status: StatusCode) -> Fault {
+    fn unavailable_fault(&self, status: StatusCode) -> Fault {
         Fault::NoAnswer(format!("{} answered {status}", self.shown))
     }
 }
 
-/// Appends a text in the encoding of forms.
+/// Appends `bytes` to `text` in `application/x-www-form-urlencoded` encoding.
 fn encode(bytes: &[u8], text: &mut String) {
     for byte in bytes {
         match byte {
@@ -302,16 +305,16 @@ fn encode(bytes: &[u8], text: &mut String) {
     }
 }
 
-/// The facts about a client that parameters may name.
-struct Facts<'a> {
+/// The values that placeholders in request parameters can refer to.
+struct PlaceholderValues<'a> {
     client: &'a ClientProfile,
     password: Option<&'a [u8]>,
-    /// `None`: it is about a login.
+    /// The operation and topic of an ACL request; `None` for a login request.
     acl: Option<(Operation, &'a str)>,
 }
 
-impl Facts<'_> {
-    /// Returns the value of a parameter. Services compare with the texts `undefined` and `null` of missing values.
+impl PlaceholderValues<'_> {
+    /// Returns the value of a parameter. Missing values become `undefined` or `null`, because services expect these strings.
     fn value<'a>(&'a self, param: &'a Param) -> Cow<'a, [u8]> {
         let client = self.client;
         let text = |value: Option<&'a str>, missing: &'static str| value.unwrap_or(missing).as_bytes().into();
@@ -325,31 +328,31 @@ impl Facts<'_> {
             b'P' if self.acl.is_some() => b"null".into(),
             b'P' => self.password.unwrap_or(b"undefined").into(),
             b'a' => client.peer.ip().to_canonical().to_string().into_bytes().into(),
-            b'r' => broker::Protocol::word(client.gateway).as_bytes().into(),
+            b'r' => broker::Protocol::lowercase_name(client.gateway).as_bytes().into(),
             b'p' => client.listener_port.to_string().into_bytes().into(),
             b'C' => text(client.common_name.as_deref(), "null"),
             b'd' => text(client.subject.as_deref(), "null"),
             b'm' => text(client.mountpoint.as_deref(), "undefined"),
-            b'A' => text(self.acl.map(|(operation, _)| access(operation)), "null"),
-            b'Q' => text(self.acl.map(|(operation, _)| qos(operation)), "null"),
-            b'R' => text(self.acl.map(|(operation, _)| retain(operation)), "null"),
+            b'A' => text(self.acl.map(|(operation, _)| access_param(operation)), "null"),
+            b'Q' => text(self.acl.map(|(operation, _)| qos_param(operation)), "null"),
+            b'R' => text(self.acl.map(|(operation, _)| retain_param(operation)), "null"),
             _ => text(self.acl.map(|(_, topic)| topic), "null"),
         }
     }
 }
 
-fn qos(operation: Operation) -> &'static str {
+fn qos_param(operation: Operation) -> &'static str {
     ["0", "1", "2"][operation.qos() as usize]
 }
 
-fn retain(operation: Operation) -> &'static str {
+fn retain_param(operation: Operation) -> &'static str {
     match operation {
         Operation::Publish { retain: true, .. } => "1",
         _ => "0",
     }
 }
 
-fn access(operation: Operation) -> &'static str {
+fn access_param(operation: Operation) -> &'static str {
     match operation {
         Operation::Subscribe { .. } => "1",
         Operation::Publish { .. } => "2",

@@ -1,4 +1,4 @@
-//! Login by a signed token (`emqx_auth_jwt` of 4.4).
+//! Authentication by JSON Web Token (`emqx_auth_jwt` of EMQ X 4.4).
 
 mod acl;
 mod jwk;
@@ -14,40 +14,40 @@ use config::JwtBackEnd;
 use connectors::Fault;
 use serde_json::Value;
 
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer};
 use crate::method::Denial;
-use key_set::{KeySet, Lookup};
+use key_set::{KeyLookup, KeySet};
 use keys::Key;
 
 /// The secret in the shipped configuration, which everybody knows.
 const SHIPPED_SECRET: &str = "emqxsecret";
-/// Longest token that a shard checks itself, and its longest signature: that of RSA with 4,096 bits.
+/// Maximum size of a token that is verified on a shard thread. Its signature may be as long as that of 4,096-bit RSA.
 const QUICK_TOKEN_BYTES: usize = 4 << 10;
 const QUICK_SIGNATURE_BYTES: usize = 512;
 const ED25519_SIGNATURE_BYTES: usize = 64;
 
-/// Keys that vouch for tokens, and the claims that a token must have.
-pub(crate) struct Tokens {
+/// The JWT back end: the keys that verify tokens, and the claims that a token must have.
+pub(crate) struct JwtVerifier {
     settings: JwtBackEnd,
-    /// Keys of `secret` and `pubkey`.
+    /// The keys from the settings `secret` and `pubkey`.
     fixed: Vec<Key>,
     key_set: Option<KeySet>,
 }
 
-impl Tokens {
+impl JwtVerifier {
     /// Reads the public key. The key set is fetched when the first token names one of its keys.
     ///
     /// # Errors
     /// The setting or file that cannot be used, and the reason.
-    pub fn new(settings: &JwtBackEnd) -> Result<Tokens, String> {
+    pub fn new(settings: &JwtBackEnd) -> Result<JwtVerifier, String> {
         let mut fixed = Vec::new();
         if let Some(secret) = &settings.secret {
             let is_alone = settings.pubkey.is_none() && settings.jwks.is_none();
             if secret.reveal() != SHIPPED_SECRET {
-                fixed.extend(keys::of_secret(secret.reveal().as_bytes()));
+                fixed.extend(keys::from_secret(secret.reveal().as_bytes()));
             } else if is_alone {
                 tracing::warn!("auth.jwt.secret is the shipped one: everybody can sign tokens with it");
-                fixed.extend(keys::of_secret(SHIPPED_SECRET.as_bytes()));
+                fixed.extend(keys::from_secret(SHIPPED_SECRET.as_bytes()));
             } else {
                 tracing::warn!("auth.jwt.secret is the shipped one, which everybody knows, and is not used");
             }
@@ -62,37 +62,37 @@ impl Tokens {
             .as_ref()
             .map(|(url, interval)| KeySet::new(url, *interval, settings.jwks_timeout))
             .transpose()?;
-        Ok(Tokens { settings: settings.clone(), fixed, key_set })
+        Ok(JwtVerifier { settings: settings.clone(), fixed, key_set })
     }
 
     async fn check(&self, client: &ClientProfile, text: &[u8]) -> Result<LoginAnswer, Fault> {
         let Some(token) = Token::parse(text) else { return Ok(LoginAnswer::Unknown) };
         let is_signed = match (&self.key_set, &token.key_id) {
             (Some(set), Some(id)) => match set.find(id).await {
-                Lookup::Found(keys) => token.is_signed(&keys),
-                Lookup::Unknown => return Ok(LoginAnswer::Unknown),
-                // As in 4.4, fixed keys may vouch for the token until the set is there.
-                Lookup::NeverFetched(_) if token.is_signed(&self.fixed) => true,
-                Lookup::NeverFetched(why) if self.fixed.is_empty() => return Err(Fault::NoAnswer(why)),
-                // Not a fault: the keys that are there still serve other clients, which a pause after faults would refuse.
-                Lookup::NeverFetched(_) | Lookup::NotRenewed => {
+                KeyLookup::Found(keys) => token.is_signed_by_any(&keys),
+                KeyLookup::Unknown => return Ok(LoginAnswer::Unknown),
+                // As in 4.4, the configured keys may verify the token until the key set has been fetched once.
+                KeyLookup::NeverFetched(_) if token.is_signed_by_any(&self.fixed) => true,
+                KeyLookup::NeverFetched(why) if self.fixed.is_empty() => return Err(Fault::NoAnswer(why)),
+                // Not a `Fault`: that could open the circuit breaker and refuse other clients, whose keys are available.
+                KeyLookup::NeverFetched(_) | KeyLookup::NotRenewed => {
                     return Ok(LoginAnswer::Deny(Denial::ServerUnavailable));
                 }
             },
             _ if self.fixed.is_empty() => return Ok(LoginAnswer::Unknown),
-            _ => token.is_signed(&self.fixed),
+            _ => token.is_signed_by_any(&self.fixed),
         };
-        Ok(self.judge(client, &token, is_signed))
+        Ok(self.answer_for_token(client, &token, is_signed))
     }
 
-    fn judge(&self, client: &ClientProfile, token: &Token<'_>, is_signed: bool) -> LoginAnswer {
+    fn answer_for_token(&self, client: &ClientProfile, token: &Token<'_>, is_signed: bool) -> LoginAnswer {
         let claims = is_signed.then(|| token.claims()).flatten();
-        let claims = claims.filter(|claims| is_valid_now(claims) && self.has_claims(client, claims));
+        let claims = claims.filter(|claims| is_valid_now(claims) && self.has_required_claims(client, claims));
         match claims {
             Some(claims) => {
                 let acl = claims.get(&self.settings.acl_claim_name).map(|claim| TokenAcl {
-                    rules: acl::rules(claim),
-                    expires_at: claims.get("exp").and_then(seconds),
+                    rules: acl::rules_from_claim(claim),
+                    expires_at: claims.get("exp").and_then(claim_unix_seconds),
                 });
                 LoginAnswer::Allow(Grant { acl, ..Grant::default() })
             }
@@ -100,13 +100,13 @@ impl Tokens {
         }
     }
 
-    /// Returns the text that should be a token.
-    fn text<'a>(&self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    /// Returns the login field that should contain the token: the user name or the password, depending on the settings.
+    fn token_text<'a>(&self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> Option<&'a [u8]> {
         if self.settings.from_username { client.username.as_deref().map(str::as_bytes) } else { password }
     }
 
-    /// Compares the claims of `verify_claims`, which must be texts. `aud` may be a list of them (RFC 7519 §4.1.3).
-    fn has_claims(&self, client: &ClientProfile, claims: &Value) -> bool {
+    /// Checks the claims in `verify_claims`, which must be strings. `aud` may be a list of strings (RFC 7519 §4.1.3).
+    fn has_required_claims(&self, client: &ClientProfile, claims: &Value) -> bool {
         self.settings.claims.iter().all(|(name, wanted)| {
             let wanted = match wanted.as_str() {
                 "%u" => client.username.as_deref(),
@@ -122,12 +122,12 @@ impl Tokens {
     }
 }
 
-impl BackEnd for Tokens {
+impl BackEnd for JwtVerifier {
     fn name(&self) -> &'static str {
         "jwt"
     }
 
-    /// A login may wait for a fetch that is in flight, and for its own.
+    /// A login may wait for a key set fetch that is in flight, and then for its own fetch.
     fn time_limit(&self) -> Duration {
         self.settings.jwks_timeout.saturating_mul(2)
     }
@@ -136,25 +136,25 @@ impl BackEnd for Tokens {
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
-            match self.text(client, password) {
+            match self.token_text(client, password) {
                 Some(text) => self.check(client, text).await,
                 None => Ok(LoginAnswer::Unknown),
             }
         })
     }
 
-    fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
-        let text = self.text(client, password).filter(|text| text.len() <= QUICK_TOKEN_BYTES)?;
+    fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+        let text = self.token_text(client, password).filter(|text| text.len() <= QUICK_TOKEN_BYTES)?;
         let Some(token) = Token::parse(text) else { return Some(LoginAnswer::Unknown) };
-        token.is_quick().then_some(())?;
+        token.is_cheap_to_verify().then_some(())?;
         let is_signed = match (&self.key_set, &token.key_id) {
-            (Some(set), Some(id)) => token.is_signed(&set.known(id)?),
+            (Some(set), Some(id)) => token.is_signed_by_any(&set.cached_keys(id)?),
             _ if self.fixed.is_empty() => return None,
-            _ => token.is_signed(&self.fixed),
+            _ => token.is_signed_by_any(&self.fixed),
         };
-        Some(self.judge(client, &token, is_signed))
+        Some(self.answer_for_token(client, &token, is_signed))
     }
 }
 
@@ -169,30 +169,32 @@ struct Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// Returns `None` if the text is no token.
+    /// Parses a JWT without verifying it. Returns `None` if the text is not a JWT.
     fn parse(text: &'a [u8]) -> Option<Token<'a>> {
         let mut dots = text.iter().enumerate().filter(|(_, byte)| **byte == b'.').map(|(at, _)| at);
         let (first, second, None) = (dots.next()?, dots.next()?, dots.next()) else { return None };
-        let header: Value = serde_json::from_slice(&decode(&text[..first])?).ok()?;
+        let header: Value = serde_json::from_slice(&decode_base64(&text[..first])?).ok()?;
         let text_of = |name: &str| header.get(name).and_then(Value::as_str).map(str::to_owned);
-        // An extension that the receiver must understand (RFC 7515 §4.1.11) leaves no algorithm that a key could have.
+        // Critical extensions (RFC 7515 §4.1.11) are not supported: use an empty algorithm name, which matches no key.
         let algorithm = if header.get("crit").is_some() { String::new() } else { text_of("alg")? };
         Some(Token {
             algorithm,
             key_id: text_of("kid"),
             payload: &text[first + 1..second],
             signed: &text[..second],
-            signature: decode(&text[second + 1..])?,
+            signature: decode_base64(&text[second + 1..])?,
         })
     }
 
     /// Returns whether one of the keys has signed the token, with an algorithm of that key.
-    fn is_signed(&self, keys: &[Key]) -> bool {
-        keys.iter().any(|key| key.serves(&self.algorithm) && key.has_signed(self.signed, &self.signature))
+    fn is_signed_by_any(&self, keys: &[Key]) -> bool {
+        keys.iter().any(|key| {
+            key.supports_algorithm(&self.algorithm) && key.has_signed(self.signed, &self.signature)
+        })
     }
 
-    /// Returns whether the check of its signature takes no more than about 0.1 ms.
-    fn is_quick(&self) -> bool {
+    /// Returns whether verifying the token's signature takes at most about 0.1 ms.
+    fn is_cheap_to_verify(&self) -> bool {
         match &*self.algorithm {
             "ES384" | "ES512" | "ES256K" => false,
             "EdDSA" | "Ed25519" | "Ed448" => self.signature.len() == ED25519_SIGNATURE_BYTES,
@@ -201,27 +203,29 @@ impl<'a> Token<'a> {
     }
 
     fn claims(&self) -> Option<Value> {
-        serde_json::from_slice(&decode(self.payload)?).ok().filter(Value::is_object)
+        serde_json::from_slice(&decode_base64(self.payload)?).ok().filter(Value::is_object)
     }
 }
 
 /// Decodes base64url, and the output of ordinary encoders: with padding, `+` and `/`.
-fn decode(text: &[u8]) -> Option<Vec<u8>> {
+fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let text = text.strip_suffix(b"==").or_else(|| text.strip_suffix(b"=")).unwrap_or(text);
     BASE64_URL_SAFE_NO_PAD.decode(text).or_else(|_| BASE64_STANDARD_NO_PAD.decode(text)).ok()
 }
 
-/// Checks `exp`, `iat` and `nbf`, if they are there, with no tolerance for clocks.
+/// Checks the claims `exp`, `iat` and `nbf`, if present. No clock skew is tolerated.
 fn is_valid_now(claims: &Value) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    let is_reached =
-        |name: &str| claims.get(name).is_none_or(|claim| seconds(claim).is_some_and(|at| at <= now));
-    let is_over = claims.get("exp").is_some_and(|claim| seconds(claim).is_none_or(|end| end <= now));
+    let is_reached = |name: &str| {
+        claims.get(name).is_none_or(|claim| claim_unix_seconds(claim).is_some_and(|at| at <= now))
+    };
+    let is_over =
+        claims.get("exp").is_some_and(|claim| claim_unix_seconds(claim).is_none_or(|end| end <= now));
     !is_over && is_reached("iat") && is_reached("nbf")
 }
 
-/// Returns a time in seconds since 1970: a number, or a text with a number.
-fn seconds(claim: &Value) -> Option<f64> {
+/// Reads a time claim in seconds since 1970, given as a number or as a numeric string.
+fn claim_unix_seconds(claim: &Value) -> Option<f64> {
     let number = claim.as_f64().or_else(|| claim.as_str()?.parse().ok());
     number.filter(|number| number.is_finite())
 }

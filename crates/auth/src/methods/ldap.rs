@@ -4,14 +4,16 @@ mod stored_password;
 
 use std::time::Duration;
 
-use broker::access::rules::covers;
+use broker::access::rules::filter_covers;
 use broker::access::{Grant, Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
-use connectors::ldap::{Binds, Found, SearchEntry, Searches, dn_escape, ldap_escape, parse_filter};
+use connectors::ldap::{
+    BindClient, SearchClient, SearchEntry, SearchOutcome, dn_escape, ldap_escape, parse_filter,
+};
 use connectors::{Fault, Server, TimeLimits};
 use serde_json::Value;
 
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit, rule};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit, rule};
 use crate::method::Denial;
 
 const USER: &str = "${user}";
@@ -21,10 +23,10 @@ const RULES: &str = "mqttAclRule";
 const NOTHING: &str = "(!(objectClass=*))";
 
 pub(crate) struct Ldap {
-    searches: Searches,
+    searches: SearchClient,
     limits: TimeLimits,
-    /// `bind_as_user` is on.
-    binds: Option<Binds>,
+    /// The connections for user binds; `Some` if `bind_as_user` is on.
+    binds: Option<BindClient>,
     base_dn: String,
     filters: Vec<LdapFilter>,
     password_attribute: String,
@@ -32,10 +34,10 @@ pub(crate) struct Ldap {
 
 impl Ldap {
     /// # Errors
-    /// A text for the operator: a file for TLS cannot be used, or the key of a filter is no attribute.
+    /// A message for the operator: a TLS file cannot be used, or a filter's key is not a valid attribute name.
     pub fn new(settings: &LdapBackEnd) -> Result<Ldap, String> {
         let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.timeout };
-        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)
+        let servers = Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits)
             .map_err(|why| format!("auth.ldap: {why}"))?;
         let fixed = |text: &str| {
             text.replace("${username_attr}", &settings.username_attribute)
@@ -54,9 +56,9 @@ impl Ldap {
             ));
         }
         Ok(Ldap {
-            searches: Searches::new(&servers, &settings.bind_dn, &settings.bind_password),
+            searches: SearchClient::new(&servers, &settings.bind_dn, &settings.bind_password),
             limits,
-            binds: settings.bind_as_user.then(|| Binds::new(&servers, settings.pool)),
+            binds: settings.bind_as_user.then(|| BindClient::new(&servers, settings.pool)),
             base_dn: fixed(&settings.base_dn),
             filters,
             password_attribute: settings.password_attribute.clone(),
@@ -64,22 +66,26 @@ impl Ldap {
     }
 
     /// Searches the entry of a user.
-    async fn entry(&self, username: &str, attributes: &[&str]) -> Result<Option<SearchEntry>, Fault> {
-        let (base, filter) = (self.base_dn.replace(USER, &dn_escape(username)), self.filter(username));
+    async fn find_user_entry(
+        &self,
+        username: &str,
+        attributes: &[&str],
+    ) -> Result<Option<SearchEntry>, Fault> {
+        let (base, filter) = (self.base_dn.replace(USER, &dn_escape(username)), self.search_filter(username));
         match self.searches.find(&base, &filter, attributes).await? {
-            Found::Nothing => Ok(None),
-            Found::One(entry) => Ok(Some(entry)),
-            Found::Several => Err(Fault::BadAnswer(format!(
+            SearchOutcome::Nothing => Ok(None),
+            SearchOutcome::One(entry) => Ok(Some(entry)),
+            SearchOutcome::Several => Err(Fault::BadAnswer(format!(
                 "the directory has more than one entry for the user {username:?}"
             ))),
         }
     }
 
-    /// Joins the conditions from left to right.
-    fn filter(&self, username: &str) -> String {
+    /// Builds the LDAP search filter for a user by joining the configured conditions from left to right.
+    fn search_filter(&self, username: &str) -> String {
         let equal = |filter: &LdapFilter| {
             let key = filter.key.replace(USER, username);
-            // Names of attributes have no escapes, so other characters of a user name would become syntax of the filter.
+            // Attribute names cannot be escaped, so special characters in a user name would be read as filter syntax.
             let is_plain = || username.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
             if filter.key.contains(USER) && !(is_plain() && is_attribute(&key)) {
                 return NOTHING.to_owned();
@@ -99,10 +105,10 @@ fn is_attribute(key: &str) -> bool {
     parse_filter(format!("({key}=a)")).is_ok()
 }
 
-/// Returns the rules of an entry. Each value has one, or a list.
-fn rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
+/// Returns the ACL rules of an LDAP entry. Each attribute value holds one JSON rule or a list of rules.
+fn entry_acl_rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
     let mut rules = Vec::new();
-    for value in values(entry, RULES) {
+    for value in attribute_values(entry, RULES) {
         match serde_json::from_slice(value) {
             Ok(Value::Array(list)) => rules.extend(list),
             Ok(one) => rules.push(one),
@@ -112,16 +118,16 @@ fn rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
     Ok(rules)
 }
 
-/// A client without a user name has no entry.
+/// Returns the user name unless it is empty. A client without a user name has no LDAP entry.
 fn username(client: &ClientProfile) -> Option<&str> {
     client.username.as_deref().filter(|name| !name.is_empty())
 }
 
-/// Returns the values of an attribute, whose name may have any case.
-fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]> {
+/// Returns the values of an attribute. The attribute name is compared case-insensitively.
+fn attribute_values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]> {
     let is_it = |name: &String| name.eq_ignore_ascii_case(attribute);
     let texts = entry.attrs.iter().filter(|(name, _)| is_it(name)).flat_map(|(_, values)| values);
-    // `ldap3` keeps the values apart if one of them is not UTF-8.
+    // `ldap3` puts an attribute's values into `bin_attrs` if one of them is not UTF-8.
     let others = entry.bin_attrs.iter().filter(|(name, _)| is_it(name)).flat_map(|(_, values)| values);
     texts.map(String::as_bytes).chain(others.map(Vec::as_slice)).collect()
 }
@@ -132,31 +138,34 @@ impl BackEnd for Ldap {
     }
 
     fn time_limit(&self) -> Duration {
-        request_limit(self.limits)
+        request_time_limit(self.limits)
     }
 
     fn login<'a>(
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(username) = username(client) else { return Ok(LoginAnswer::Unknown) };
             let attributes = ["isEnabled", &self.password_attribute];
             let needed = if self.binds.is_some() { &attributes[..1] } else { &attributes };
-            let Some(entry) = self.entry(username, needed).await? else {
+            let Some(entry) = self.find_user_entry(username, needed).await? else {
                 return Ok(LoginAnswer::Unknown);
             };
-            if values(&entry, "isEnabled").iter().any(|value| value.eq_ignore_ascii_case(b"FALSE")) {
+            if attribute_values(&entry, "isEnabled").iter().any(|value| value.eq_ignore_ascii_case(b"FALSE"))
+            {
                 return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
             }
-            // A bind with an empty password succeeds for everybody: it is an anonymous one (RFC 4513, 5.1.2).
+            // A bind with an empty password is an anonymous bind, which succeeds for everybody (RFC 4513, 5.1.2).
             let Some(password) = password.filter(|password| !password.is_empty()) else {
                 return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
             };
             let (is_correct, denial) =
-                match (&self.binds, values(&entry, &self.password_attribute).as_slice()) {
-                    (Some(binds), _) => (binds.accepts(&entry.dn, password).await?, Denial::NotAuthorized),
+                match (&self.binds, attribute_values(&entry, &self.password_attribute).as_slice()) {
+                    (Some(binds), _) => {
+                        (binds.verify_password(&entry.dn, password).await?, Denial::NotAuthorized)
+                    }
                     (None, []) => return Ok(LoginAnswer::Unknown),
                     (None, stored) => {
                         let of_entry = |fault: Fault| {
@@ -164,7 +173,7 @@ impl BackEnd for Ldap {
                                 "{} of {:?}: {}",
                                 self.password_attribute,
                                 entry.dn,
-                                fault.why()
+                                fault.reason()
                             ))
                         };
                         (
@@ -186,7 +195,7 @@ impl BackEnd for Ldap {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             let Some(username) = username(client) else { return Ok(None) };
             let attributes = match operation {
@@ -194,16 +203,17 @@ impl BackEnd for Ldap {
                 Operation::Subscribe { .. } => ["mqttSubscriptionTopic", "mqttPubSubTopic"],
             };
             let wanted = [&attributes[..], &[RULES]].concat();
-            let Some(entry) = self.entry(username, &wanted).await? else { return Ok(None) };
+            let Some(entry) = self.find_user_entry(username, &wanted).await? else { return Ok(None) };
             let who = client.as_subject();
-            let mut filters = attributes.iter().flat_map(|attribute| values(&entry, attribute));
+            let mut filters = attributes.iter().flat_map(|attribute| attribute_values(&entry, attribute));
             let is_allowed = filters.any(|filter| {
-                std::str::from_utf8(filter).is_ok_and(|filter| covers(filter, topic, &who, Verdict::Allow))
+                std::str::from_utf8(filter)
+                    .is_ok_and(|filter| filter_covers(filter, topic, &who, Verdict::Allow))
             });
             if is_allowed {
                 Ok(Some(Verdict::Allow))
             } else {
-                rule::decide(&rules(&entry)?, client, operation, topic)
+                rule::decide(&entry_acl_rules(&entry)?, client, operation, topic)
             }
         })
     }

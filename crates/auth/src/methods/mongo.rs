@@ -9,14 +9,14 @@ use connectors::mongo::bson::{Bson, Document, doc};
 use connectors::mongo::{Client, Options};
 
 use crate::back_end::password_hash::PasswordHash;
-use crate::back_end::placeholders::{allows, name};
+use crate::back_end::placeholders::{filter_allows, placeholder_value};
 use crate::back_end::superuser::SuperuserErrors;
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, rule};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, rule};
 use crate::method::Denial;
 
-/// Most documents with the ACL of a client.
+/// Maximum number of documents in the ACL of one client.
 const DOCUMENTS_MAX: i64 = 10_000;
-/// The fields of a document that is a rule of EMQX 5.
+/// The fields of a document that holds an ACL rule in the format of EMQX 5.
 const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
 
 pub(crate) struct Mongo {
@@ -59,7 +59,7 @@ impl Mongo {
         documents_max: i64,
     ) -> Result<Vec<Document>, Fault> {
         let selected: Vec<Document> =
-            query.selectors.iter().filter_map(|selector| filter(selector, client)).collect();
+            query.selectors.iter().filter_map(|selector| query_filter(selector, client)).collect();
         if selected.is_empty() {
             return Ok(Vec::new());
         }
@@ -68,7 +68,7 @@ impl Mongo {
 }
 
 /// Returns a password hash or a salt; `None`: the document has none. The field may be a path such as `login.hash`.
-fn bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fault> {
+fn field_bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fault> {
     let mut steps = field.split('.');
     let outermost = steps.next().and_then(|name| document.get(name));
     match outermost.and_then(|value| steps.try_fold(value, |value, name| value.as_document()?.get(name))) {
@@ -82,8 +82,8 @@ fn bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fa
     }
 }
 
-/// Returns the filters in a field. As in the queries of MongoDB, a single value counts like a list of one.
-fn list<'a>(document: &'a Document, field: &str) -> &'a [Bson] {
+/// Returns the topic filters in a field. As in MongoDB queries, a single value counts as a list of one.
+fn field_as_list<'a>(document: &'a Document, field: &str) -> &'a [Bson] {
     match document.get(field) {
         Some(Bson::Array(list)) => list,
         Some(one) => std::slice::from_ref(one),
@@ -91,11 +91,12 @@ fn list<'a>(document: &'a Document, field: &str) -> &'a [Bson] {
     }
 }
 
-/// Returns the filter for a client; `None`: it lacks a name, so no document is its own.
-fn filter(selector: &MongoSelector, client: &ClientProfile) -> Option<Document> {
+/// Builds the MongoDB filter for a client. Returns `None` if the client has no value for a placeholder, so nothing can
+/// match.
+fn query_filter(selector: &MongoSelector, client: &ClientProfile) -> Option<Document> {
     let value = |text: &str| match text.strip_prefix('%').map(|rest| rest.chars().collect::<Vec<_>>()) {
         Some(letter) if letter.len() == 1 && "ucCd".contains(letter[0]) => {
-            name(letter[0], client).map(str::to_owned)
+            placeholder_value(letter[0], client).map(str::to_owned)
         }
         _ => Some(text.to_owned()),
     };
@@ -107,7 +108,7 @@ impl BackEnd for Mongo {
         "mongo"
     }
 
-    /// A login has two queries. The third part keeps their own limits ahead of this one.
+    /// A login has two queries. The factor 3 adds a margin, so that their own timeouts fire before this limit.
     fn time_limit(&self) -> Duration {
         self.settings.answer_limit.saturating_mul(3)
     }
@@ -116,13 +117,13 @@ impl BackEnd for Mongo {
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let settings = &self.settings;
             let fields: Vec<&str> = settings.password_fields.iter().map(String::as_str).collect();
             let found = self.find(&settings.auth, client, &fields, 1).await?;
             let Some(document) = found.first() else { return Ok(LoginAnswer::Unknown) };
-            let value = |at: usize| fields.get(at).map_or(Ok(None), |field| bytes(document, field));
+            let value = |at: usize| fields.get(at).map_or(Ok(None), |field| field_bytes(document, field));
             let Some(stored) = value(0)? else { return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword)) };
             if !self.password_hash.matches(stored, value(1)?, password).await? {
                 return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
@@ -130,14 +131,14 @@ impl BackEnd for Mongo {
             let field = settings.superuser_field.as_str();
             let is_superuser = match self.find(&settings.superuser, client, &[field], 1).await {
                 Ok(found) => found.first().is_some_and(|document| document.get_bool(field).unwrap_or(false)),
-                Err(fault) => self.superuser_errors.tolerate(self.name(), fault)?,
+                Err(fault) => self.superuser_errors.treat_as_not_superuser(self.name(), fault)?,
             };
             Ok(LoginAnswer::Allow(Grant { is_superuser, ..Grant::default() }))
         })
     }
 
     fn looks_up_acl_of(&self, client: &ClientProfile) -> bool {
-        self.settings.acl.selectors.iter().any(|selector| filter(selector, client).is_some())
+        self.settings.acl.selectors.iter().any(|selector| query_filter(selector, client).is_some())
     }
 
     fn has_acl(&self) -> bool {
@@ -149,7 +150,7 @@ impl BackEnd for Mongo {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             let fields = match operation {
                 Operation::Publish { .. } => ["publish", "pubsub"],
@@ -157,7 +158,7 @@ impl BackEnd for Mongo {
             };
             let wanted = [&fields[..], &RULE_FIELDS].concat();
             let found = self.find(&self.settings.acl, client, &wanted, DOCUMENTS_MAX + 1).await?;
-            // A document that is left out may deny the operation.
+            // Fail instead of truncating the list: an omitted document might deny the operation.
             if found.len() > DOCUMENTS_MAX as usize {
                 return Err(Fault::BadAnswer(format!("acl_query finds more than {DOCUMENTS_MAX} documents")));
             }
@@ -169,9 +170,10 @@ impl BackEnd for Mongo {
             if let Some(verdict) = rule::decide(&rules, client, operation, topic)? {
                 return Ok(Some(verdict));
             }
-            let lists = documents.iter().flat_map(|document| fields.map(|field| list(document, field)));
+            let lists =
+                documents.iter().flat_map(|document| fields.map(|field| field_as_list(document, field)));
             let mut filters = lists.flatten().filter_map(Bson::as_str);
-            Ok(match filters.any(|filter| allows(filter, topic, client)) {
+            Ok(match filters.any(|filter| filter_allows(filter, topic, client)) {
                 true => Some(Verdict::Allow),
                 false if documents.is_empty() => None,
                 false => Some(Verdict::Deny),

@@ -9,9 +9,9 @@ use connectors::redis::{Client, Options, Value};
 use connectors::{Fault, Server, TimeLimits};
 
 use crate::back_end::password_hash::PasswordHash;
-use crate::back_end::placeholders::{allows, fill};
+use crate::back_end::placeholders::{fill, filter_allows};
 use crate::back_end::superuser::SuperuserErrors;
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit, rule};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit, rule};
 use crate::method::Denial;
 use crate::restriction::Restriction;
 
@@ -29,7 +29,8 @@ impl Redis {
     pub fn new(settings: &RedisBackEnd) -> Result<Redis, String> {
         let of = |why| format!("auth.redis: {why}");
         let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.answer_limit };
-        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
+        let servers =
+            Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
         let (username, password) = (settings.username.as_deref(), settings.password.as_ref());
         let options = Options { servers: &settings.servers, database: settings.database, username, password };
         Ok(Redis {
@@ -48,20 +49,20 @@ impl Redis {
     }
 }
 
-/// Returns whether an ACL entry includes an operation. It is a number as in 4.4, or as in EMQX 5 an action or JSON with one.
-fn includes(access: &str, operation: Operation) -> Result<bool, String> {
+/// Returns whether an ACL entry covers an operation. `access` is a number (4.4), or an action name or JSON rule (EMQX 5).
+fn access_includes(access: &str, operation: Operation) -> Result<bool, String> {
     let access = access.trim();
     if let Ok(number) = access.parse::<i64>() {
         return Ok(number == 3 || number == if operation.is_publish() { 2 } else { 1 });
     }
     if !access.starts_with('{') {
-        let operations = rule::operations(&access.into());
+        let operations = rule::parse_operations(&access.into());
         let wrong = |_| format!("it is {access:?}, not 1, 2, 3, subscribe, publish, all or JSON");
         return Ok(operations.map_err(wrong)?.include(operation));
     }
     let entry = serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?;
-    let conditions = Restriction::of_fields(&entry)?.conditions();
-    Ok(rule::operations(&entry["action"])?.include(operation) && conditions.hold(operation))
+    let conditions = Restriction::from_json_fields(&entry)?.conditions();
+    Ok(rule::parse_operations(&entry["action"])?.include(operation) && conditions.are_met_by(operation))
 }
 
 /// Returns whether an answer is `1`, as a text or a number.
@@ -69,7 +70,7 @@ fn is_one(answer: &Value) -> bool {
     *answer == Value::Int(1) || matches!(answer, Value::BulkString(text) if text == b"1")
 }
 
-fn bytes(element: &Value) -> Option<&[u8]> {
+fn reply_bytes(element: &Value) -> Option<&[u8]> {
     match element {
         Value::BulkString(bytes) => Some(bytes),
         Value::SimpleString(text) => Some(text.as_bytes()),
@@ -77,11 +78,11 @@ fn bytes(element: &Value) -> Option<&[u8]> {
     }
 }
 
-/// Returns an element of the answer to `acl_cmd`. Scripts may return numbers.
-fn text(element: &Value) -> Result<Cow<'_, str>, Fault> {
+/// Returns an element of the reply to `acl_cmd` as text. Numbers are converted, because scripts may return them.
+fn reply_text(element: &Value) -> Result<Cow<'_, str>, Fault> {
     let text = match element {
         Value::Int(number) => Some(number.to_string().into()),
-        other => bytes(other).map(String::from_utf8_lossy),
+        other => reply_bytes(other).map(String::from_utf8_lossy),
     };
     text.ok_or_else(|| Fault::BadAnswer("an element of the answer to acl_cmd is no string".into()))
 }
@@ -92,14 +93,14 @@ impl BackEnd for Redis {
     }
 
     fn time_limit(&self) -> Duration {
-        request_limit(self.limits)
+        request_time_limit(self.limits)
     }
 
     fn login<'a>(
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(command) = &self.commands.auth else { return Ok(LoginAnswer::Unknown) };
             let answer = match self.run(command, client).await? {
@@ -112,15 +113,15 @@ impl BackEnd for Redis {
                 [stored, salt, ..] => (stored, Some(salt)),
             };
             let wrong = |what| Fault::BadAnswer(format!("the {what} in the answer to auth_cmd is no string"));
-            let stored = bytes(stored).ok_or_else(|| wrong("password"))?;
-            let salt = salt.map(|salt| bytes(salt).ok_or_else(|| wrong("salt"))).transpose()?;
+            let stored = reply_bytes(stored).ok_or_else(|| wrong("password"))?;
+            let salt = salt.map(|salt| reply_bytes(salt).ok_or_else(|| wrong("salt"))).transpose()?;
             if !self.password_hash.matches(stored, salt, password).await? {
                 return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
             }
             let is_superuser = match &self.commands.superuser {
                 Some(command) => match self.run(command, client).await {
                     Ok(answer) => is_one(&answer),
-                    Err(fault) => self.superuser_errors.tolerate(self.name(), fault)?,
+                    Err(fault) => self.superuser_errors.treat_as_not_superuser(self.name(), fault)?,
                 },
                 None => false,
             };
@@ -137,7 +138,7 @@ impl BackEnd for Redis {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             let Some(command) = &self.commands.acl else { return Ok(None) };
             let Value::Array(entries) = self.run(command, client).await? else {
@@ -151,15 +152,15 @@ impl BackEnd for Redis {
                 return Err(Fault::BadAnswer("the answer to acl_cmd has a filter without a number".into()));
             }
             for [filter, access] in pairs {
-                // Topics are UTF-8, so other filters allow nothing.
-                if bytes(filter).is_some_and(|filter| str::from_utf8(filter).is_err()) {
+                // Topics are UTF-8, so a filter that is not valid UTF-8 allows nothing.
+                if reply_bytes(filter).is_some_and(|filter| str::from_utf8(filter).is_err()) {
                     continue;
                 }
-                let (filter, access) = (text(filter)?, text(access)?);
-                let includes = includes(&access, operation).map_err(|why| {
+                let (filter, access) = (reply_text(filter)?, reply_text(access)?);
+                let includes = access_includes(&access, operation).map_err(|why| {
                     Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}"))
                 })?;
-                is_allowed |= includes && allows(&filter, topic, client);
+                is_allowed |= includes && filter_allows(&filter, topic, client);
             }
             Ok(match (pairs, is_allowed) {
                 ([], _) => None,

@@ -14,7 +14,7 @@ use connectors::{Fault, Server, TimeLimits};
 
 use crate::back_end::password_hash::PasswordHash;
 use crate::back_end::superuser::SuperuserErrors;
-use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit};
 use crate::method::Denial;
 use query::Query;
 
@@ -22,11 +22,11 @@ use query::Query;
 pub(crate) trait Dialect: Database {
     /// The name in `auth_order` and in the settings.
     const NAME: &'static str;
-    /// Stands for the user name of a client without one.
+    /// The value that replaces the user name in queries if a client has none.
     const MISSING_USERNAME: Option<&'static str>;
-    /// Answer to `super_query` for a superuser.
+    /// The value that `super_query` returns for a superuser.
     const SUPERUSER: Value;
-    /// The columns of `auth_query` must be named `password` and `salt`.
+    /// Whether the columns of `auth_query` must be named `password` and `salt`.
     const NAMES_COLUMNS: bool;
 }
 
@@ -44,7 +44,7 @@ impl Dialect for Postgresql {
     const NAMES_COLUMNS: bool = false;
 }
 
-/// Back end of a database.
+/// The authentication and ACL back end for an SQL database.
 pub(crate) struct Sql<D: Dialect> {
     pool: Pool<D>,
     auth_query: Option<Query>,
@@ -59,9 +59,9 @@ impl<D: Dialect> Sql<D> {
     /// # Errors
     /// A text for the operator: a file for TLS cannot be used, or the password hash is unknown.
     pub fn new(settings: &SqlBackEnd) -> Result<Sql<D>, String> {
-        let query = |text: &Option<String>| text.as_ref().map(|text| Query::new(text, D::parameter));
+        let query = |text: &Option<String>| text.as_ref().map(|text| Query::new(text, D::placeholder));
         let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.query_timeout };
-        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)
+        let servers = Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits)
             .map_err(|why| format!("auth.{}: {why}", D::NAME))?;
         let SqlBackEnd { database, username, password, .. } = settings.clone();
         let account = Account { database, username, password };
@@ -77,16 +77,16 @@ impl<D: Dialect> Sql<D> {
         })
     }
 
-    async fn ask(&self, query: &Query, client: &ClientProfile) -> Result<Table, Fault> {
+    async fn run_query(&self, query: &Query, client: &ClientProfile) -> Result<Table, Fault> {
         let address = client.peer.ip().to_canonical().to_string();
         let parameters = query.values(client, &address, D::MISSING_USERNAME);
         self.pool.look_up(&query.text, &parameters).await
     }
 
     async fn is_superuser(&self, query: &Query, client: &ClientProfile) -> Result<bool, Fault> {
-        let table = match self.ask(query, client).await {
+        let table = match self.run_query(query, client).await {
             Ok(table) => table,
-            Err(fault) => return self.superuser_errors.tolerate(D::NAME, fault),
+            Err(fault) => return self.superuser_errors.treat_as_not_superuser(D::NAME, fault),
         };
         match table.rows.as_slice() {
             [] => Ok(false),
@@ -100,7 +100,7 @@ impl<D: Dialect> Sql<D> {
                         table.columns.concat(),
                         D::SUPERUSER
                     );
-                    self.superuser_errors.tolerate(D::NAME, Fault::BadAnswer(why))
+                    self.superuser_errors.treat_as_not_superuser(D::NAME, Fault::BadAnswer(why))
                 }
                 _ => Ok(false),
             },
@@ -128,7 +128,7 @@ fn stored_password(table: &Table, names_columns: bool) -> Result<Option<HashAndS
         return Err("its columns must be named password and salt, in this order; use `as password`".into());
     }
     let column = |index: usize| table.columns.get(index).map_or("", String::as_str);
-    // With `select count(*)` everybody would have the password 0.
+    // Reject numeric columns: with `select count(*)`, every client would have the password 0.
     if matches!(row[0], Value::Integer(_) | Value::Decimal(_)) {
         return Err(format!("the column {} must be text or bytes, but has another type", column(0)));
     }
@@ -142,17 +142,17 @@ impl<D: Dialect> BackEnd for Sql<D> {
     }
 
     fn time_limit(&self) -> Duration {
-        request_limit(self.limits)
+        request_time_limit(self.limits)
     }
 
     fn login<'a>(
         &'a self,
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
-    ) -> Answering<'a, LoginAnswer> {
+    ) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(query) = &self.auth_query else { return Ok(LoginAnswer::Unknown) };
-            let table = self.ask(query, client).await?;
+            let table = self.run_query(query, client).await?;
             let of = |why| Fault::BadAnswer(format!("auth_query: {why}"));
             let Some([stored, salt]) = stored_password(&table, D::NAMES_COLUMNS).map_err(of)? else {
                 return Ok(LoginAnswer::Unknown);
@@ -181,15 +181,15 @@ impl<D: Dialect> BackEnd for Sql<D> {
         client: &'a ClientProfile,
         operation: Operation,
         topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>> {
+    ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             let Some(query) = &self.acl_query else { return Ok(None) };
-            let mut table = self.ask(query, client).await?;
-            // All results count, as a later one may deny the operation.
+            let mut table = self.run_query(query, client).await?;
+            // Use the rows of all result sets, because a later result set may deny the operation.
             table.rows.append(&mut table.later_rows);
-            let rules =
-                acl::rules(&table.rows).map_err(|why| Fault::BadAnswer(format!("acl_query: {why}")))?;
-            Ok(rules.first(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
+            let rules = acl::rules_from_rows(&table.rows)
+                .map_err(|why| Fault::BadAnswer(format!("acl_query: {why}")))?;
+            Ok(rules.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
         })
     }
 }

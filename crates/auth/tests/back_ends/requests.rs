@@ -59,7 +59,7 @@ pub async fn login(back_end: &dyn BackEnd, client: &ClientProfile, password: Opt
         Ok(LoginAnswer::Allow(_)) => "in".into(),
         Ok(LoginAnswer::Unknown) => "unknown".into(),
         Ok(LoginAnswer::Deny(denial)) => format!("{denial:?}"),
-        Err(fault) => format!("fault: {}", fault.why()),
+        Err(fault) => format!("fault: {}", fault.reason()),
     }
 }
 
@@ -84,7 +84,7 @@ pub async fn authorize(
         Ok(Some(Verdict::Allow)) => "allow".into(),
         Ok(Some(Verdict::Deny)) => "deny".into(),
         Ok(None) => "none".into(),
-        Err(fault) => format!("fault: {}", fault.why()),
+        Err(fault) => format!("fault: {}", fault.reason()),
     }
 }
 

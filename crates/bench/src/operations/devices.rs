@@ -1,7 +1,7 @@
 //! The phases of a run for the devices of one thread: subscribe, send messages, and collect the queues.
 
 mod device;
-mod roster;
+mod member_list;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -16,7 +16,7 @@ use crate::histogram::Histogram;
 use crate::stream::Layers;
 use crate::wire::Version;
 use device::Device;
-use roster::Roster;
+use member_list::MemberList;
 
 /// Devices that connect at a time, except after a disconnect.
 const BATCH: usize = 500;
@@ -43,7 +43,7 @@ pub(super) struct Devices {
     plan: Plan,
     connections: Connections,
     events: Events,
-    roster: Roster,
+    member_list: MemberList,
     /// Messages that were due so far. It chooses the next receiver.
     ticks: usize,
 }
@@ -52,18 +52,19 @@ impl Devices {
     pub fn new(plan: Plan, version: Version, addresses: Vec<SocketAddr>) -> Fallible<Devices> {
         let names =
             (0..plan.connected + plan.absent).map(|n| format!("{}-{}-{n}", plan.prefix, version as u8));
-        let roster = Roster::new(names.map(Device::new).collect(), plan.connected, 0..addresses.len());
+        let member_list =
+            MemberList::new(names.map(Device::new).collect(), plan.connected, 0..addresses.len());
         // One address has too few ports for 100,000 connections in a row.
         let is_local = addresses.iter().all(|address| address.ip() == Ipv4Addr::LOCALHOST);
         let sources = (2..200).filter(|_| is_local).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect();
         let connections =
             Connections::new(Target { addresses, version, layers: Layers::default(), sources })?;
-        Ok(Devices { plan, connections, events: Events::with_capacity(1024), roster, ticks: 0 })
+        Ok(Devices { plan, connections, events: Events::with_capacity(1024), member_list, ticks: 0 })
     }
 
     /// Sends new connections to the addresses with these indices.
     pub fn direct(&mut self, addresses: Range<usize>) {
-        self.roster.addresses = addresses;
+        self.member_list.addresses = addresses;
     }
 
     /// Creates all sessions.
@@ -81,8 +82,8 @@ impl Devices {
         let gap = Duration::from_secs(1) / u32::try_from(self.plan.rate.max(1))?;
         while !is_over() {
             while self.ticks - first < (begun.elapsed().as_secs_f64() * self.plan.rate as f64) as usize {
-                let among = [self.roster.devices.len(), BUSY.min(self.plan.connected)][self.ticks % 2];
-                self.roster.publish(&mut self.connections, self.ticks / 2 % among);
+                let among = [self.member_list.devices.len(), BUSY.min(self.plan.connected)][self.ticks % 2];
+                self.member_list.publish(&mut self.connections, self.ticks / 2 % among);
                 self.ticks += 1;
             }
             self.turn(gap.min(4 * TURN))?;
@@ -93,7 +94,7 @@ impl Devices {
     /// Sends so many messages to each absent device.
     pub fn fill(&mut self, messages: usize) -> Fallible<()> {
         for receiver in self.absent().cycle().take(messages * self.plan.absent) {
-            while !self.roster.publish(&mut self.connections, receiver) {
+            while !self.member_list.publish(&mut self.connections, receiver) {
                 self.await_acknowledgements()?;
             }
         }
@@ -102,7 +103,7 @@ impl Devices {
 
     /// Waits until each device that is not absent has a connection that answers.
     pub fn settle(&mut self) -> Fallible<()> {
-        self.residents().for_each(|index| self.roster.ping(&mut self.connections, index));
+        self.residents().for_each(|index| self.member_list.ping(&mut self.connections, index));
         self.require(self.residents(), "is not connected", Device::is_settled)
     }
 
@@ -123,7 +124,7 @@ impl Devices {
 
     /// Adds to the totals, and names the first devices with faults.
     pub fn count(&self, totals: &mut Totals) {
-        let all = &self.roster.devices;
+        let all = &self.member_list.devices;
         all.iter().for_each(|device| device.count(totals));
         for (device, fault) in all.iter().filter_map(|device| Some((device, device.ledger.fault()?))).take(5)
         {
@@ -133,7 +134,7 @@ impl Devices {
 
     /// Returns the times from PUBLISH to delivery since the last call.
     pub fn take_latency(&mut self) -> Histogram {
-        std::mem::take(&mut self.roster.latency)
+        std::mem::take(&mut self.member_list.latency)
     }
 
     fn residents(&self) -> Range<usize> {
@@ -141,7 +142,7 @@ impl Devices {
     }
 
     fn absent(&self) -> Range<usize> {
-        self.plan.connected..self.roster.devices.len()
+        self.plan.connected..self.member_list.devices.len()
     }
 
     /// Connects each batch of absent devices for the time of a step.
@@ -153,14 +154,14 @@ impl Devices {
             self.connect(batch.clone())?;
             step(self, batch.clone())?;
             self.require(batch.clone(), "is not connected", Device::is_settled)?;
-            batch.for_each(|index| self.roster.leave(&mut self.connections, index));
+            batch.for_each(|index| self.member_list.leave(&mut self.connections, index));
             self.turn(Duration::ZERO)?;
         }
         Ok(())
     }
 
     fn connect(&mut self, batch: Range<usize>) -> Fallible<()> {
-        batch.clone().for_each(|index| self.roster.arrive(index));
+        batch.clone().for_each(|index| self.member_list.arrive(index));
         self.require(batch, "cannot connect and subscribe", Device::is_settled)
     }
 
@@ -168,7 +169,7 @@ impl Devices {
     fn await_routes(&mut self, batch: Range<usize>) -> Fallible<()> {
         let begun = Instant::now();
         while begun.elapsed() < self.plan.patience {
-            batch.clone().for_each(|index| self.roster.probe(&mut self.connections, index));
+            batch.clone().for_each(|index| self.member_list.probe(&mut self.connections, index));
             if self.wait(batch.clone(), PROBE_INTERVAL, |device| device.is_reachable)?.is_none() {
                 return Ok(());
             }
@@ -184,7 +185,7 @@ impl Devices {
 
     fn require(&mut self, batch: Range<usize>, fault: &str, is_done: fn(&Device) -> bool) -> Fallible<()> {
         let Some(index) = self.wait(batch, self.plan.patience, is_done)? else { return Ok(()) };
-        Err(format!("{} {fault} after {:?}", self.roster.devices[index].name, self.plan.patience).into())
+        Err(format!("{} {fault} after {:?}", self.member_list.devices[index].name, self.plan.patience).into())
     }
 
     /// Waits until each device has been done. After the limit it returns the first that has not.
@@ -196,20 +197,20 @@ impl Devices {
     ) -> Fallible<Option<usize>> {
         let begun = Instant::now();
         for index in batch {
-            while !is_done(&self.roster.devices[index]) {
+            while !is_done(&self.member_list.devices[index]) {
                 if begun.elapsed() > limit {
                     return Ok(Some(index));
                 }
                 self.turn(TURN)?;
-                self.roster.check_answer(&mut self.connections, index);
+                self.member_list.check_answer(&mut self.connections, index);
             }
         }
         Ok(None)
     }
 
     fn turn(&mut self, wait: Duration) -> Fallible<()> {
-        self.roster.dial_due(&mut self.connections)?;
-        self.connections.turn(&mut self.events, wait, &mut self.roster)?;
+        self.member_list.dial_due(&mut self.connections)?;
+        self.connections.turn(&mut self.events, wait, &mut self.member_list)?;
         Ok(())
     }
 }

@@ -9,61 +9,62 @@ use mqtt::Now;
 
 use super::{Operation, Verdict};
 
-/// So many answers about filters stay after the last UNSUBSCRIBE, as a client may subscribe for each of its requests.
+/// Number of cached subscribe verdicts that may stay after the last UNSUBSCRIBE. A client may subscribe for each request.
 const FILTERS_KEPT: usize = 8;
 
-/// Answers for one client, the oldest first.
+/// The cached ACL verdicts of one client, the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct AclCache {
-    entries: VecDeque<Entry>,
-    /// Answers of back ends for the current packet. They count even if the cache is off or full.
-    awaited: Vec<Answer>,
-    packet: Stage,
+    entries: VecDeque<AclCacheEntry>,
+    /// ACL answers of back ends for the current packet. They are used even if the cache is disabled or full.
+    awaited: Vec<AclAnswer>,
+    packet: AuthorizationStage,
 }
 
-/// The state of the current packet of a client that back ends authorize.
+/// Progress of the authorization of a client's current packet by ACL back ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum AuthorizationStage {
     #[default]
     Waiting,
-    /// The verdict for its only topic is known.
+    /// The packet has one topic, and its verdict is known.
     OneKnown,
-    /// The verdicts for its topics are known. No entry may be evicted meanwhile: its topic would be checked without the back ends.
+    /// The verdicts for all topics of the packet are known. No cache entry may be evicted meanwhile: its topic would be
+    /// checked without the back ends.
     SeveralKnown,
 }
 
-/// An answer about a topic or filter.
+/// The ACL verdict of a back end for an operation on a topic or filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct AclAnswer {
     pub operation: Operation,
     pub topic: String,
     pub verdict: Verdict,
-    /// False: it counts only once, as a back end has failed.
+    /// False if a back end has failed: the verdict is then used only for the current packet.
     pub may_be_cached: bool,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct AclCacheEntry {
     topic: Box<str>,
     operation: Operation,
     verdict: Verdict,
     until: Now,
 }
 
-/// An answer in the cache, for operators.
+/// An entry of the ACL cache, as it is shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CachedAnswer {
     pub topic: String,
     pub operation: Operation,
     pub verdict: Verdict,
-    /// Milliseconds since the rules gave it.
+    /// Milliseconds since the verdict was cached.
     pub age_ms: u64,
 }
 
 impl AclCache {
-    /// Answers that still count. `ttl` is the time for which each answer counts.
+    /// Returns the cached answers that have not expired. `ttl` is the lifetime of each answer.
     pub(crate) fn answers(&self, ttl: Duration, now: Now) -> Vec<CachedAnswer> {
-        let answer = |e: &Entry| CachedAnswer {
+        let answer = |e: &AclCacheEntry| CachedAnswer {
             topic: e.topic.to_string(),
             operation: e.operation,
             verdict: e.verdict,
@@ -72,42 +73,42 @@ impl AclCache {
         self.entries.iter().filter(|e| e.until > now).map(answer).collect()
     }
 
-    /// Forgets the answers for a packet that has been handled.
+    /// Discards the back-end answers for the previous packet, if that packet has been handled.
     pub(crate) fn begin_packet(&mut self) {
-        if std::mem::take(&mut self.packet) != Stage::Waiting {
+        if std::mem::take(&mut self.packet) != AuthorizationStage::Waiting {
             self.awaited = Vec::new();
         }
     }
 
-    /// The client has ended its last subscription. Many answers about its filters would keep the pages of the allocator in which the
-    /// filters themselves were.
-    pub(crate) fn forget_many_filters(&mut self) {
-        let is_filter = |entry: &Entry| matches!(entry.operation, Operation::Subscribe { .. });
+    /// Drops the cached subscribe verdicts if there are many. Called when the client has ended its last subscription: the
+    /// entries would otherwise pin the allocator pages that held the filters.
+    pub(crate) fn drop_excess_filter_entries(&mut self) {
+        let is_filter = |entry: &AclCacheEntry| matches!(entry.operation, Operation::Subscribe { .. });
         if self.entries.iter().filter(|entry| is_filter(entry)).count() > FILTERS_KEPT {
             self.entries.retain(|entry| !is_filter(entry));
             self.entries.shrink_to_fit();
         }
     }
 
-    pub(crate) fn serves_packet(&self) -> bool {
-        self.packet != Stage::Waiting
+    pub(crate) fn has_verdicts_for_packet(&self) -> bool {
+        self.packet != AuthorizationStage::Waiting
     }
 
-    pub(crate) fn set_stage(&mut self, stage: Stage) {
+    pub(crate) fn set_stage(&mut self, stage: AuthorizationStage) {
         self.packet = stage;
     }
 
-    /// Adds answers for the packet that waits. It asks again if an entry has expired meanwhile.
-    pub(crate) fn add_awaited(&mut self, mut answers: Vec<Answer>) {
+    /// Adds back-end answers for the waiting packet. The back ends are asked again if a cache entry has expired meanwhile.
+    pub(crate) fn add_back_end_answers(&mut self, mut answers: Vec<AclAnswer>) {
         self.awaited.append(&mut answers);
     }
 
-    pub(crate) fn awaited(&self, operation: Operation, topic: &str) -> Option<&Answer> {
+    pub(crate) fn back_end_answer(&self, operation: Operation, topic: &str) -> Option<&AclAnswer> {
         self.awaited.iter().find(|answer| answer.operation == operation && answer.topic == topic)
     }
 
     pub(crate) fn find(&self, operation: Operation, topic: &str, now: Now) -> Option<Verdict> {
-        let fits = |e: &&Entry| e.operation == operation && e.until > now && *e.topic == *topic;
+        let fits = |e: &&AclCacheEntry| e.operation == operation && e.until > now && *e.topic == *topic;
         self.entries.iter().rev().find(fits).map(|e| e.verdict)
     }
 
@@ -119,18 +120,18 @@ impl AclCache {
         rules: AclCacheRules,
         now: Now,
     ) {
-        if self.packet == Stage::SeveralKnown {
+        if self.packet == AuthorizationStage::SeveralKnown {
             self.entries.retain(|entry| entry.until > now);
         }
         let is_full = self.entries.len() >= rules.entries_max;
-        if rules.entries_max == 0 || (is_full && self.packet == Stage::SeveralKnown) {
+        if rules.entries_max == 0 || (is_full && self.packet == AuthorizationStage::SeveralKnown) {
             return;
         }
         while self.entries.len() >= rules.entries_max {
             self.entries.pop_front();
         }
         let until = now.plus(rules.ttl.as_millis() as u64);
-        self.entries.push_back(Entry { topic: topic.into(), operation, verdict, until });
+        self.entries.push_back(AclCacheEntry { topic: topic.into(), operation, verdict, until });
     }
 }
 
@@ -176,7 +177,7 @@ mod tests {
             for n in 0..filters {
                 cache.insert(Operation::Subscribe { qos }, &n.to_string(), Verdict::Allow, rules, Now(0));
             }
-            cache.forget_many_filters();
+            cache.drop_excess_filter_entries();
             assert_eq!(cache.entries.len(), left);
         }
     }

@@ -1,11 +1,11 @@
-//! Facts that came with a client's login.
+//! The permissions and attributes that a client gets from authentication.
 
 use std::sync::Arc;
 
 use super::rules::Rules;
-use super::{Operation, Subject, Verdict};
+use super::{AclSubject, Operation, Verdict};
 
-/// Facts that come with a successful login.
+/// The permissions and attributes that a client gets from a successful authentication.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Grant {
     /// The client may do everything.
@@ -14,17 +14,18 @@ pub struct Grant {
     pub mountpoint: Option<String>,
     /// The ACL in the client's token. Without one, the ACL sources are asked.
     pub acl: Option<TokenAcl>,
-    /// A source has let the client in, and not `allow_anonymous`. This and `certificate` are only set while a hook wants them.
+    /// True if an authentication source accepted the client, and not `allow_anonymous`. This field and `certificate` are
+    /// only set while a hook needs them.
     pub is_verified: bool,
-    /// A source has accepted a password that the client of a gateway has sent itself.
+    /// True if an authentication source has accepted a password that a gateway's client has sent itself.
     pub has_own_password: bool,
     /// Common name and subject of the client's certificate.
     pub certificate: Option<Box<[String; 2]>>,
-    /// The client id for the ACL, bans, messages and events, in place of its own. Many sessions may act as the same one.
+    /// The client id that the ACL, bans, messages and events use instead of the real one. Many sessions may share this id.
     pub acts_as: Option<Arc<str>>,
 }
 
-/// The ACL in a token. It allows nothing else.
+/// The ACL rules in a client's token. An operation that no rule allows is denied.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TokenAcl {
     pub rules: Rules,
@@ -34,9 +35,9 @@ pub struct TokenAcl {
 
 impl TokenAcl {
     /// Whether the token allows an operation. `now_secs`: seconds since 1970.
-    pub fn verdict(&self, who: &Subject<'_>, operation: Operation, topic: &str, now_secs: f64) -> Verdict {
+    pub fn verdict(&self, who: &AclSubject<'_>, operation: Operation, topic: &str, now_secs: f64) -> Verdict {
         let is_valid = self.expires_at.is_none_or(|end| now_secs < end);
-        let rule = self.rules.first(who, operation, topic).filter(|_| is_valid);
+        let rule = self.rules.first_match(who, operation, topic).filter(|_| is_valid);
         rule.map_or(Verdict::Deny, |(_, rule)| rule.verdict)
     }
 }

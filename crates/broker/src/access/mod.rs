@@ -1,12 +1,12 @@
-//! Access control: the interface of the rules that say who may publish and subscribe what, and their answers that a
-//! client's home shard remembers.
+//! Access control: the interface of the ACL rules for publishing and subscribing, and the cache of their verdicts in a
+//! client's home shard.
 
 mod cache;
 mod grant;
 pub mod rules;
 
-pub(crate) use cache::{AclCache, Stage};
-pub use cache::{Answer, CachedAnswer};
+pub use cache::{AclAnswer, CachedAnswer};
+pub(crate) use cache::{AclCache, AuthorizationStage};
 pub use config::Verdict;
 pub use grant::{Grant, TokenAcl};
 pub use mqtt::QoS;
@@ -19,9 +19,9 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Publishes with QoS 0, and retains nothing.
+    /// A publish operation with QoS 0 and without the retain flag.
     pub const PUBLISH: Operation = Operation::Publish { qos: QoS::AtMostOnce, retain: false };
-    /// Subscribes with QoS 0.
+    /// A subscribe operation with QoS 0.
     pub const SUBSCRIBE: Operation = Operation::Subscribe { qos: QoS::AtMostOnce };
 
     pub fn is_publish(self) -> bool {
@@ -34,34 +34,35 @@ impl Operation {
     }
 }
 
-/// A client as rules see it.
+/// The attributes of a client that ACL rules can test.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
+pub struct AclSubject<'a> {
     pub client_id: &'a str,
     pub username: Option<&'a str>,
     pub peer: std::net::SocketAddr,
-    /// The answer if no rule fits (`acl_nomatch` of the zone).
+    /// The verdict if no rule matches (`acl_nomatch` of the zone).
     pub no_match: Verdict,
     /// Names of the ACL sources that are asked (`acl_sources` of the zone). Empty: all.
     pub sources: &'a [String],
-    /// Facts from its login; mostly none.
+    /// Permissions and attributes from the client's authentication; usually `None`.
     pub grant: Option<&'a Grant>,
 }
 
 /// The access rules. They are asked for each PUBLISH and each filter of a SUBSCRIBE in zones with `enable_acl`.
 pub trait Access: Send {
-    /// Whether a client may publish to a topic, or subscribe a filter. A shared subscription is asked for by the filter behind
-    /// the group's name.
-    fn ask(&self, subject: &Subject<'_>, operation: Operation, topic: &str) -> Verdict;
+    /// Decides whether a client may publish to a topic or subscribe to a filter. For a shared subscription, `topic` is the
+    /// filter after the group name.
+    fn check_permission(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict;
 
-    /// The answer for all topics, QoS and retain flags; `None`: it depends on them.
-    fn always(&self, subject: &Subject<'_>, operation: Operation) -> Option<Verdict>;
+    /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
+    fn uniform_verdict(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
 
-    /// Changes with the rules: earlier answers may be wrong then.
+    /// A number that changes whenever the rules change, which invalidates cached verdicts.
     fn version(&self) -> u32;
 
-    /// Whether a system that takes time has to be asked before [`Access::ask`] is. [`crate::Shard::note_verdicts`] takes its answer.
-    fn needs_back_end(&self, _subject: &Subject<'_>, _operation: Operation, _topic: &str) -> bool {
+    /// True if a slow back end must be queried before [`Access::check_permission`]. [`crate::Shard::store_verdicts`] takes
+    /// its answer.
+    fn needs_back_end(&self, _subject: &AclSubject<'_>, _operation: Operation, _topic: &str) -> bool {
         false
     }
 }
@@ -71,11 +72,11 @@ pub trait Access: Send {
 pub struct AllowAll;
 
 impl Access for AllowAll {
-    fn ask(&self, _: &Subject<'_>, _: Operation, _: &str) -> Verdict {
+    fn check_permission(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> Verdict {
         Verdict::Allow
     }
 
-    fn always(&self, _: &Subject<'_>, _: Operation) -> Option<Verdict> {
+    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         Some(Verdict::Allow)
     }
 
@@ -84,31 +85,31 @@ impl Access for AllowAll {
     }
 }
 
-/// The answers for a client that hold for all topics, computed once for each version of the rules.
+/// A client's ACL verdicts that are the same for all topics. They are computed once for each version of the rules.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Verdicts {
+pub(crate) struct UniformVerdicts {
     version: u32,
-    /// False: they were not computed yet.
+    /// False until the verdicts have been computed.
     is_known: bool,
     publish: Option<Verdict>,
     subscribe: Option<Verdict>,
 }
 
-impl Verdicts {
-    pub(crate) fn of(access: &dyn Access, subject: &Subject<'_>) -> Verdicts {
-        Verdicts {
+impl UniformVerdicts {
+    pub(crate) fn compute(access: &dyn Access, subject: &AclSubject<'_>) -> UniformVerdicts {
+        UniformVerdicts {
             version: access.version(),
             is_known: true,
-            publish: access.always(subject, Operation::PUBLISH),
-            subscribe: access.always(subject, Operation::SUBSCRIBE),
+            publish: access.uniform_verdict(subject, Operation::PUBLISH),
+            subscribe: access.uniform_verdict(subject, Operation::SUBSCRIBE),
         }
     }
 
-    pub(crate) fn is_of(&self, version: u32) -> bool {
+    pub(crate) fn is_for_version(&self, version: u32) -> bool {
         self.is_known && self.version == version
     }
 
-    pub(crate) fn to(&self, operation: Operation) -> Option<Verdict> {
+    pub(crate) fn for_operation(&self, operation: Operation) -> Option<Verdict> {
         match operation {
             Operation::Publish { .. } => self.publish,
             Operation::Subscribe { .. } => self.subscribe,

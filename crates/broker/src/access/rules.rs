@@ -1,10 +1,10 @@
-//! The rules of an access file (`acl.conf` of EMQ X 4.4). The first rule that matches decides. Asking allocates nothing.
+//! The rules of an ACL file (`acl.conf` of EMQ X 4.4). The first rule that matches decides. A check allocates no memory.
 
 use std::net::IpAddr;
 
 use mqtt::QoS;
 
-use super::{Access, Operation, Subject, Verdict};
+use super::{Access, AclSubject, Operation, Verdict};
 
 /// The clients that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum Topics {
 pub struct Conditions {
     /// A bit for each QoS; 0: any.
     qos: u8,
-    /// Counts for messages only. `None`: any.
+    /// The retain flag that a PUBLISH must have; `None` matches any. Ignored for subscriptions.
     pub retain: Option<bool>,
 }
 
@@ -73,7 +73,7 @@ impl Operations {
 }
 
 impl Topics {
-    /// Reads a topic from a table or a token: `eq ` before it makes it exact.
+    /// Parses a topic from a database table or a token. The prefix `eq ` asks for an exact match.
     pub fn parse(text: &str) -> Topics {
         match text.strip_prefix("eq ") {
             Some(exact) => Topics::Exact(exact.to_owned()),
@@ -83,12 +83,12 @@ impl Topics {
 }
 
 impl Conditions {
-    /// Adds a QoS that the rule applies to. Before the first one it applies to all.
+    /// Adds a QoS that the rule applies to. A rule to which no QoS was added applies to every QoS.
     pub fn add(&mut self, qos: QoS) {
         self.qos |= 1 << qos as u8;
     }
 
-    pub fn hold(self, operation: Operation) -> bool {
+    pub fn are_met_by(self, operation: Operation) -> bool {
         let has_qos = self.qos == 0 || self.qos & 1 << operation.qos() as u8 != 0;
         let has_retain = match operation {
             Operation::Publish { retain, .. } => self.retain.is_none_or(|wanted| wanted == retain),
@@ -100,17 +100,22 @@ impl Conditions {
 
 impl Rule {
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
-    fn applies_to(&self, client: &Subject<'_>, operation: Operation) -> bool {
+    fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
         self.operations.include(operation) && self.clients.matches(client)
     }
 }
 
 impl Rules {
-    /// The first rule that matches, with its number from 0.
-    pub fn first(&self, client: &Subject<'_>, operation: Operation, topic: &str) -> Option<(usize, &Rule)> {
+    /// Returns the first rule that matches, with its zero-based index.
+    pub fn first_match(
+        &self,
+        client: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+    ) -> Option<(usize, &Rule)> {
         let matches = |(_, rule): &(usize, &Rule)| {
             rule.applies_to(client, operation)
-                && rule.conditions.hold(operation)
+                && rule.conditions.are_met_by(operation)
                 && rule.topics.iter().any(|topics| topics.include(client, topic, rule.verdict))
         };
         self.0.iter().enumerate().find(matches)
@@ -118,11 +123,11 @@ impl Rules {
 }
 
 impl Access for Rules {
-    fn ask(&self, client: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
-        self.first(client, operation, topic).map_or(client.no_match, |(_, rule)| rule.verdict)
+    fn check_permission(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
+        self.first_match(client, operation, topic).map_or(client.no_match, |(_, rule)| rule.verdict)
     }
 
-    fn always(&self, client: &Subject<'_>, operation: Operation) -> Option<Verdict> {
+    fn uniform_verdict(&self, client: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         let mut so_far = None;
         for rule in self.0.iter().filter(|rule| rule.applies_to(client, operation)) {
             if so_far.is_some_and(|verdict| verdict != rule.verdict) {
@@ -143,7 +148,7 @@ impl Access for Rules {
 
 impl ClientMatcher {
     /// Parses an IP address, or a network such as `10.0.0.0/8`.
-    pub fn network(text: &str) -> Option<ClientMatcher> {
+    pub fn parse_network(text: &str) -> Option<ClientMatcher> {
         let (address, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.parse().ok()?;
         let most = if address.is_ipv4() { 32 } else { 128 };
@@ -151,19 +156,19 @@ impl ClientMatcher {
         Some(ClientMatcher::Network(address, bits))
     }
 
-    fn matches(&self, client: &Subject<'_>) -> bool {
+    fn matches(&self, client: &AclSubject<'_>) -> bool {
         match self {
             ClientMatcher::All => true,
             ClientMatcher::Client(id) => id == client.client_id,
             ClientMatcher::User(name) => client.username == Some(name),
-            ClientMatcher::Network(address, bits) => within(client.peer.ip(), *address, *bits),
+            ClientMatcher::Network(address, bits) => is_in_network(client.peer.ip(), *address, *bits),
             ClientMatcher::And(all) => all.iter().all(|matcher| matcher.matches(client)),
             ClientMatcher::Or(some) => some.iter().any(|matcher| matcher.matches(client)),
         }
     }
 }
 
-fn within(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
+fn is_in_network(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
     match (peer.to_canonical(), address) {
         (IpAddr::V4(a), IpAddr::V4(b)) => {
             let differ = a.to_bits() ^ b.to_bits();
@@ -178,11 +183,11 @@ fn within(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
 }
 
 impl Topics {
-    fn include(&self, client: &Subject<'_>, topic: &str, verdict: Verdict) -> bool {
+    fn include(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
         match self {
             Topics::All => true,
             Topics::Exact(text) => text == topic,
-            Topics::Filter(filter) => covers(filter, topic, client, verdict),
+            Topics::Filter(filter) => filter_covers(filter, topic, client, verdict),
         }
     }
 }
@@ -190,12 +195,12 @@ impl Topics {
 /// Whether the filter of a rule covers a topic or a subscribed filter. To allow a subscription it must cover everything that
 /// the subscribed filter matches: `a/+` does not allow `a/#`. A client's name is never a wildcard and does not lead to the
 /// topics of the broker: clients named `+` and `$SYS` get no permissions by `%c`.
-pub fn covers(filter: &str, topic: &str, client: &Subject<'_>, verdict: Verdict) -> bool {
+pub fn filter_covers(filter: &str, topic: &str, client: &AclSubject<'_>, verdict: Verdict) -> bool {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
     }
     let allows = verdict == Verdict::Allow;
-    // Only the first level can lead to the broker's own topics.
+    // Only the first topic level can select the broker's own `$` topics.
     let widens = |name: &str, wanted: &str| {
         name.contains(['+', '#']) || (name.starts_with('$') && filter.starts_with(wanted))
     };
@@ -206,7 +211,8 @@ pub fn covers(filter: &str, topic: &str, client: &Subject<'_>, verdict: Verdict)
         }
         let Some(level) = levels.next() else { return false };
         let named = match wanted {
-            // Aliases of the client id and of the certificate's name in 4.4. Clients have none here, so no client matches.
+            // In EMQ X 4.4 these are aliases of the client id and of the certificate name. FlockMQ has no aliases, so no
+            // client matches.
             "%cida" | "%cna" => return false,
             "%c" | "${clientid}" => Some(client.client_id).filter(|id| !id.is_empty()),
             "%u" | "${username}" => client.username.filter(|name| !name.is_empty()),
@@ -229,7 +235,7 @@ mod tests {
 
     fn is_covered(filter: &str, verdict: Verdict, id: &str, user: Option<&str>, topic: &str) -> bool {
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = Subject {
+        let client = AclSubject {
             client_id: id,
             username: user,
             peer,
@@ -237,7 +243,7 @@ mod tests {
             sources: &[],
             grant: None,
         };
-        covers(filter, topic, &client, verdict)
+        filter_covers(filter, topic, &client, verdict)
     }
 
     #[test]
@@ -279,7 +285,7 @@ mod tests {
             rule(Verdict::Allow, ClientMatcher::All, Operations::Both, vec![Topics::All]),
         ]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = Subject {
+        let client = AclSubject {
             client_id: "x",
             username: None,
             peer,
@@ -288,10 +294,13 @@ mod tests {
             grant: None,
         };
         let publish = Operation::PUBLISH;
-        assert_eq!(rules.always(&client, publish), Some(Verdict::Allow));
-        assert_eq!(rules.always(&client, Operation::SUBSCRIBE), None);
-        assert_eq!(rules.always(&Subject { client_id: "root", ..client }, publish), Some(Verdict::Allow));
-        assert_eq!(Rules::default().always(&client, publish), Some(Verdict::Deny));
+        assert_eq!(rules.uniform_verdict(&client, publish), Some(Verdict::Allow));
+        assert_eq!(rules.uniform_verdict(&client, Operation::SUBSCRIBE), None);
+        assert_eq!(
+            rules.uniform_verdict(&AclSubject { client_id: "root", ..client }, publish),
+            Some(Verdict::Allow)
+        );
+        assert_eq!(Rules::default().uniform_verdict(&client, publish), Some(Verdict::Deny));
     }
 
     #[test]
@@ -308,7 +317,7 @@ mod tests {
         };
         let rules = Rules(std::sync::Arc::new([rule]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = Subject {
+        let client = AclSubject {
             client_id: "x",
             username: None,
             peer,
@@ -323,17 +332,17 @@ mod tests {
             (Operation::Subscribe { qos: QoS::ExactlyOnce }, Verdict::Deny),
             (Operation::SUBSCRIBE, Verdict::Allow),
         ] {
-            assert_eq!(rules.ask(&client, operation, "a"), verdict, "{operation:?}");
-            assert_eq!(rules.always(&client, operation), None);
+            assert_eq!(rules.check_permission(&client, operation, "a"), verdict, "{operation:?}");
+            assert_eq!(rules.uniform_verdict(&client, operation), None);
         }
     }
 
     #[test]
     fn a_network_matches_addresses_with_its_prefix() {
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        assert!(within(ip("10.1.2.3"), ip("10.0.0.0"), 8));
-        assert!(!within(ip("11.1.2.3"), ip("10.0.0.0"), 8));
-        assert!(within(ip("::ffff:10.1.2.3"), ip("10.1.2.3"), 32));
-        assert!(within(ip("1.2.3.4"), ip("0.0.0.0"), 0));
+        assert!(is_in_network(ip("10.1.2.3"), ip("10.0.0.0"), 8));
+        assert!(!is_in_network(ip("11.1.2.3"), ip("10.0.0.0"), 8));
+        assert!(is_in_network(ip("::ffff:10.1.2.3"), ip("10.1.2.3"), 32));
+        assert!(is_in_network(ip("1.2.3.4"), ip("0.0.0.0"), 0));
     }
 }

@@ -1,4 +1,4 @@
-//! The holders of one peer, and the routes that they still hold while the peer is silent.
+//! The persistent sessions of one peer, and the routes that these sessions keep alive while the peer is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,51 +8,53 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::Now;
 
-use super::{Entry, Holder, Key, Lifetime, Move, SESSION, filter_hash};
+use super::{ClientIdHash, ClientMove, HolderEntry, HolderKey, SESSION, SessionLifetime, filter_hash};
 use crate::client::NEVER;
-use crate::sorted::Sorted;
+use crate::sorted::SortedSet;
 
-/// A client that resumes on another node holds its old routes until so many more bytes wait for the silent node. This covers the time
-/// until it has subscribed again, and is too little to displace the messages of other sessions.
+/// After a client resumes on another node, its old routes stay until this many more bytes are buffered for the unreachable
+/// node. That covers the time until the client has resubscribed, and is too little to displace the messages of other
+/// sessions.
 pub(super) const AFTER_MOVE_BYTES: usize = 2 << 20;
 
-/// The copy of one peer's table, and the moves of its clients.
+/// The copy of one peer's table of persistent sessions, and the moves of that peer's clients to other nodes.
 #[derive(Default)]
 pub(super) struct PeerHolders {
     pub(super) node_key: u64,
-    /// The copy has all entries. It has none if the peer is of an earlier release: its routes are then never abandoned.
+    /// True if the copy has all entries. A peer of an earlier release sends no entries, so its routes are never abandoned.
     pub(super) is_complete: bool,
-    entries: Sorted<Entry>,
-    /// Subscriptions that need no more messages. Another node may report a move before this one counts the peer as silent.
-    released: BTreeSet<Key>,
+    entries: SortedSet<HolderEntry>,
+    /// Subscriptions that need no more messages. Another node may report a client's move before this node sees the peer as
+    /// unreachable.
+    released: BTreeSet<HolderKey>,
     /// Clients that have resumed on another node, with the bytes that their routes may still queue.
-    resumed: BTreeMap<Holder, usize>,
-    absence: Option<Absence>,
+    resumed: BTreeMap<ClientIdHash, usize>,
+    absence: Option<AbsentPeerState>,
 }
 
-/// The state that exists only while the peer is silent.
+/// The state that exists only while the peer is unreachable.
 #[derive(Default)]
-struct Absence {
-    /// The filter and the number of holders, by the hash of the filter.
+struct AbsentPeerState {
+    /// Each filter with its number of persistent subscribers, by the hash of the filter.
     routes: HashMap<u64, (Option<Arc<str>>, u32), FixedState>,
-    /// The ends of the sessions, the earliest last.
-    expiries: Vec<(Now, Holder)>,
+    /// The expiry times of the sessions, sorted with the earliest last.
+    expiries: Vec<(Now, ClientIdHash)>,
     abandoned: Vec<Arc<str>>,
 }
 
 impl PeerHolders {
-    pub(super) fn set(&mut self, key: Key, lifetime: Option<Lifetime>, now: Now) {
+    pub(super) fn set(&mut self, key: HolderKey, lifetime: Option<SessionLifetime>, now: Now) {
         match lifetime {
             Some(lifetime) => {
                 let since_secs = u32::try_from(now.0.div_ceil(1000)).unwrap_or(u32::MAX);
-                self.entries.replace(Entry { key: key.encode(), lifetime, since_secs })
+                self.entries.replace(HolderEntry { key: key.encode(), lifetime, since_secs })
             }
             None => self.entries.take(&key.encode()),
         };
-        // The peer is heard again, so the counts are outdated. So are the moves of this client.
+        // The peer is sending again, so the subscriber counts and the recorded moves of this client are outdated.
         self.absence = None;
         self.resumed.remove(&key.holder);
-        let of_holder = key.holder.session()..=Key { filter: u64::MAX, ..key };
+        let of_holder = key.holder.session_key()..=HolderKey { filter: u64::MAX, ..key };
         while let Some(released) = self.released.range(of_holder.clone()).next().copied() {
             self.released.remove(&released);
         }
@@ -66,10 +68,10 @@ impl PeerHolders {
         if !self.is_complete || self.entries.len() == 0 {
             return;
         }
-        let mut absence = Absence::default();
-        for entry in self.entries.from(Bound::Unbounded) {
-            let Some(key) = Key::decode(&entry.key) else { continue };
-            let Lifetime { expiry_secs, is_connected } = entry.lifetime;
+        let mut absence = AbsentPeerState::default();
+        for entry in self.entries.iter_from(Bound::Unbounded) {
+            let Some(key) = HolderKey::decode(&entry.key) else { continue };
+            let SessionLifetime { expiry_secs, is_connected } = entry.lifetime;
             if key.filter != SESSION {
                 absence.routes.entry(key.filter).or_default().1 += u32::from(!self.released.contains(&key));
             } else if expiry_secs != NEVER {
@@ -94,34 +96,36 @@ impl PeerHolders {
         self.resumed.clear();
     }
 
-    pub(super) fn moved(&mut self, Move { key, ends_older, .. }: Move) {
+    pub(super) fn record_client_move(&mut self, ClientMove { key, ends_older, .. }: ClientMove) {
         if self.entries.get(&key.encode()).is_none() {
             return;
         }
         if key.filter != SESSION {
-            self.release(key);
+            self.release_subscription(key);
         } else if ends_older {
-            self.release_all(key.holder);
+            self.release_all_subscriptions(key.holder);
         } else {
             self.resumed.entry(key.holder).or_insert(AFTER_MOVE_BYTES);
         }
     }
 
-    /// More bytes wait for the peer.
-    pub(super) fn queued(&mut self, bytes: usize) {
+    /// Counts bytes that were buffered for the peer, and releases the routes of moved clients that have used up their
+    /// allowance.
+    pub(super) fn count_queued_bytes(&mut self, bytes: usize) {
         let mut used_up = Vec::new();
         self.resumed.retain(|holder, left| {
             *left = left.saturating_sub(bytes);
             used_up.extend((*left == 0).then_some(*holder));
             *left > 0
         });
-        used_up.into_iter().for_each(|holder| self.release_all(holder));
+        used_up.into_iter().for_each(|holder| self.release_all_subscriptions(holder));
     }
 
-    /// Ends the sessions that have expired. Returns the filters that have lost their last holder since the last call.
-    pub(super) fn take_abandoned(&mut self, now: Now) -> Vec<Arc<str>> {
+    /// Ends the sessions that have expired. Returns the filters that have lost their last persistent session since the last
+    /// call.
+    pub(super) fn take_abandoned_filters(&mut self, now: Now) -> Vec<Arc<str>> {
         while let Some((_, holder)) = self.absence.as_mut().and_then(|a| a.expiries.pop_if(|e| e.0 <= now)) {
-            self.release_all(holder);
+            self.release_all_subscriptions(holder);
         }
         self.absence.as_mut().map(|absence| std::mem::take(&mut absence.abandoned)).unwrap_or_default()
     }
@@ -130,15 +134,15 @@ impl PeerHolders {
         self.absence.as_ref()?.expiries.last().map(|(at, _)| *at)
     }
 
-    fn release_all(&mut self, holder: Holder) {
-        let after = self.entries.from(Bound::Excluded(&holder.session().encode()));
-        let keys = after.map_while(|entry| Key::decode(&entry.key).filter(|key| key.holder == holder));
+    fn release_all_subscriptions(&mut self, holder: ClientIdHash) {
+        let after = self.entries.iter_from(Bound::Excluded(&holder.session_key().encode()));
+        let keys = after.map_while(|entry| HolderKey::decode(&entry.key).filter(|key| key.holder == holder));
         for key in keys.collect::<Vec<_>>() {
-            self.release(key);
+            self.release_subscription(key);
         }
     }
 
-    fn release(&mut self, key: Key) {
+    fn release_subscription(&mut self, key: HolderKey) {
         if self.released.insert(key)
             && let Some(absence) = &mut self.absence
             && let Some((filter, holders)) = absence.routes.get_mut(&key.filter)

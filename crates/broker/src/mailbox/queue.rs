@@ -1,15 +1,15 @@
-//! A queue in pieces of fixed size. It grows without copying its items, wastes no half-empty buffer, and frees memory as it is
-//! drained.
+//! A queue made of fixed-size chunks. It grows without copying its items, wastes no half-empty buffer, and frees memory as
+//! it is drained.
 
 use std::collections::VecDeque;
 
-/// Items in a piece. The first piece begins smaller and grows.
+/// Maximum number of items in a chunk. The first chunk begins smaller and grows.
 const PIECE: usize = 64;
 
-/// First in, first out.
+/// A first-in, first-out queue made of fixed-size chunks.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue<T> {
-    /// Never empty pieces.
+    /// The chunks of the queue. No chunk is empty.
     pieces: VecDeque<VecDeque<T>>,
     len: usize,
 }
@@ -42,7 +42,7 @@ impl<T> Queue<T> {
         match self.pieces.back_mut() {
             Some(piece) if piece.len() < PIECE => piece.push_back(item),
             last => {
-                // A queue that has filled one piece is likely to fill the next one.
+                // A queue that has filled one chunk is likely to fill the next chunk too.
                 let capacity = if last.is_some() { PIECE } else { 1 };
                 let mut piece = VecDeque::with_capacity(capacity);
                 piece.push_back(item);

@@ -1,5 +1,5 @@
-//! Decides in a shard which messages may enter the Raft log, so that no committed entry exhausts a node (ADR 0060). The replica tells
-//! the facts for that.
+//! Admission control in a shard: decides which messages may enter the Raft log, so that no committed entry exhausts a node
+//! (ADR 0060). The replica supplies the data for the decision.
 //!
 //! A message costs memory and time for each queue that gets it. That number is its *weight*. Light messages are limited by their bytes.
 
@@ -9,16 +9,17 @@ use std::sync::Arc;
 
 use crate::routes::{Member, Table};
 
-/// A filter with fewer subscriptions has no weight, unless it has more wildcards. Only so many filters with few wildcards can match one
-/// topic: about the square of its levels.
+/// A filter with fewer subscriptions than this has weight 0, unless it has more than [`WILDCARDS_FEW`] wildcards. The number
+/// of filters with few wildcards that can match one topic is small: about the square of the topic's levels.
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
-/// The unconfirmed weight of a shard, in slices of the replica, at which its publishers are slowed and at which they are refused.
+/// Limits for the queue insertions of a shard's uncommitted messages, in work slices of the replica. Publishers are slowed
+/// at the first limit, and refused at the second.
 const SLICES_MANY: u64 = 32;
 const SLICES_MAX: u64 = 512;
 
-/// The weight of a filter. It is a power of two, so that it seldom changes.
-pub(super) fn weight_of(filter: &str, subscriptions: u64) -> u32 {
+/// The weight of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
+pub(super) fn filter_weight(filter: &str, subscriptions: u64) -> u32 {
     let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
     if subscriptions == 0 || (subscriptions < WEIGHT_MIN && has_few_wildcards()) {
         0
@@ -27,13 +28,13 @@ pub(super) fn weight_of(filter: &str, subscriptions: u64) -> u32 {
     }
 }
 
-/// Filters, each with a number.
-pub(crate) struct FilterSums(Table<Number>);
+/// A table of topic filters, each with a number that is summed over all filters that match a topic.
+pub(crate) struct FilterSums(Table<FilterValue>);
 
 #[derive(Clone, Copy)]
-struct Number(u32);
+struct FilterValue(u32);
 
-impl Member for Number {
+impl Member for FilterValue {
     fn key(&self) -> u64 {
         0
     }
@@ -42,12 +43,12 @@ impl Member for Number {
 impl FilterSums {
     pub(super) fn new(filters: &BTreeMap<Arc<str>, u32>, seed: u64) -> FilterSums {
         let mut table = Table::new(seed);
-        filters.iter().for_each(|(filter, number)| _ = table.insert(filter.clone(), Number(*number)));
+        filters.iter().for_each(|(filter, number)| _ = table.insert(filter.clone(), FilterValue(*number)));
         FilterSums(table)
     }
 
-    /// The sum for all filters that match.
-    pub fn of(&self, topic: &str) -> u64 {
+    /// The sum of the numbers of all filters that match the topic.
+    pub fn sum_for_topic(&self, topic: &str) -> u64 {
         let mut sum = 0;
         self.0.matches(topic, |_, members| sum += members.iter().map(|it| u64::from(it.0)).sum::<u64>());
         sum
@@ -60,31 +61,32 @@ impl fmt::Debug for FilterSums {
     }
 }
 
-/// The limits of the weight that a shard has unconfirmed.
+/// The limits for the weight (the number of queue insertions) of a shard's uncommitted messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Allowance {
-    /// Of a single message, and of several.
+pub(crate) struct WeightLimits {
+    /// The maximum weight of a single message. `together` is the maximum for several uncommitted messages.
     alone: u64,
     together: u64,
-    /// A publisher is not read while its next message would exceed this.
+    /// Back-pressure limit: a publisher is not read while its next message would raise the uncommitted weight above this.
     pub many: u64,
 }
 
-impl Default for Allowance {
-    fn default() -> Allowance {
-        Allowance { alone: u64::MAX, together: u64::MAX, many: u64::MAX }
+impl Default for WeightLimits {
+    fn default() -> WeightLimits {
+        WeightLimits { alone: u64::MAX, together: u64::MAX, many: u64::MAX }
     }
 }
 
-impl Allowance {
-    /// `items` fit into the memory of each node, and the cluster has so many `shards`. One slice is always allowed, as it needs little
-    /// memory: other clients of one node must not stop all messages to a few subscribers.
-    pub(super) fn new(items: u64, shards: u64, slice: u64) -> Allowance {
-        // Only three digits count, so that the shards seldom need a new one.
+impl WeightLimits {
+    /// `items` is the number of queue items that fit into each node's memory, and `shards` the number of shards in the
+    /// cluster. One `slice` is always allowed, as it needs little memory: other clients of one node must not stop all
+    /// messages to a few subscribers.
+    pub(super) fn new(items: u64, shards: u64, slice: u64) -> WeightLimits {
+        // Round down to three significant bits, so that the shards seldom need new limits.
         let shift = (items | 7).ilog2() - 2;
         let alone = (items >> shift << shift).max(slice);
         let together = (alone / shards).clamp(slice, SLICES_MAX * slice);
-        Allowance { alone, together, many: together.min(SLICES_MANY * slice) }
+        WeightLimits { alone, together, many: together.min(SLICES_MANY * slice) }
     }
 
     pub fn admits(self, weight: u64, unconfirmed: u64) -> bool {
@@ -96,32 +98,32 @@ impl Allowance {
     }
 }
 
-/// The messages that are refused, as disk or memory is short.
+/// Says which messages are refused because disk space or memory is short.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Scarcity {
+pub(crate) enum ShortageRefusal {
     #[default]
     None,
-    /// Only messages that would lengthen a large backlog which nobody shortens.
-    Backlogs(Arc<Backlogs>),
+    /// Only messages that would add to a large backlog that is not being consumed.
+    Backlogs(Arc<StalledBacklogs>),
     All,
 }
 
 #[derive(Debug)]
-pub(crate) struct Backlogs {
+pub(crate) struct StalledBacklogs {
     pub filters: FilterSums,
     pub buffers: BTreeSet<Arc<str>>,
-    /// The delayed messages are such a backlog.
+    /// True if the delayed messages are one of the large backlogs that must not grow.
     pub has_delayed: bool,
 }
 
-impl Scarcity {
+impl ShortageRefusal {
     #[inline]
-    pub fn is_any(&self) -> bool {
-        !matches!(self, Scarcity::None)
+    pub fn is_active(&self) -> bool {
+        !matches!(self, ShortageRefusal::None)
     }
 
     pub fn refuses_topic(&self, topic: &str) -> bool {
-        self.refuses(|backlogs| backlogs.filters.of(topic) > 0)
+        self.refuses(|backlogs| backlogs.filters.sum_for_topic(topic) > 0)
     }
 
     pub fn refuses_buffer(&self, id: &str) -> bool {
@@ -132,11 +134,11 @@ impl Scarcity {
         self.refuses(|backlogs| backlogs.has_delayed)
     }
 
-    fn refuses(&self, is_listed: impl FnOnce(&Backlogs) -> bool) -> bool {
+    fn refuses(&self, is_listed: impl FnOnce(&StalledBacklogs) -> bool) -> bool {
         match self {
-            Scarcity::None => false,
-            Scarcity::Backlogs(backlogs) => is_listed(backlogs),
-            Scarcity::All => true,
+            ShortageRefusal::None => false,
+            ShortageRefusal::Backlogs(backlogs) => is_listed(backlogs),
+            ShortageRefusal::All => true,
         }
     }
 }

@@ -1,103 +1,109 @@
-//! Queries of the consumer of a buffer to the replica of its node, and their answers (ADR 0043).
+//! Queries that the consumer of a sink buffer sends to the replica of its node, and their answers (ADR 0043).
 
 use std::sync::Arc;
 
 use consensus::Bytes;
 use mqtt::Epoch;
 
-use super::item::Mark;
+use super::item::BufferRecordId;
 use super::records::Buffer;
 
 pub enum BufferQuery {
-    /// Keeps or seeks the lease, and reads. It is answered when there are records or news, at the latest after a second, and when the
-    /// next poll replaces it.
-    Poll(Arc<Buffer>, Poll),
-    /// Lists the marks of the first records, and reads some of these from a position on. It needs no lease (ADR 0065).
+    /// Renews or acquires the buffer's lease, and reads records. The answer comes when there are records or a new status,
+    /// when the next poll replaces this poll, or after one second at the latest.
+    Poll(Arc<Buffer>, BufferPoll),
+    /// Lists the position and checksum of the first records, and reads some records from the given position. It needs no
+    /// lease (ADR 0065).
     Survey(Arc<Buffer>, u64),
-    /// Removes records, and adds dead letters with their times of creation. Answered when it is applied, like the following ones.
-    Finish(Arc<Buffer>, Vec<Mark>, Vec<(Epoch, Vec<u8>)>),
+    /// Removes records, and adds dead letters with their creation times. This query and the following are answered once they
+    /// are applied.
+    Finish(Arc<Buffer>, Vec<BufferRecordId>, Vec<(Epoch, Vec<u8>)>),
     /// The consumer ends, and gives up the lease.
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
     Delete(Box<dyn Fn(&str) -> bool + Send>),
-    /// Only the reporter has dead letters, except for [`LetterQuery::Beyond`].
-    DeadLetters(Arc<Buffer>, LetterQuery),
+    /// A query about dead letters. Only the node that reports the buffer returns any, except for
+    /// [`DeadLetterQuery::Beyond`].
+    DeadLetters(Arc<Buffer>, DeadLetterQuery),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LetterQuery {
-    /// Reads some, the newest first. Large ones end the answer before its limit.
+pub enum DeadLetterQuery {
+    /// Reads a page of dead letters, the newest first. With large dead letters the answer may have fewer than `limit`.
     List {
         skip: usize,
         limit: usize,
     },
     Resend,
     Delete,
-    /// Reads some of those that reach or pass a limit of bytes, the oldest first. `from` is the position at which to go on.
+    /// Reads a page of the dead letters at or beyond a byte limit, the oldest first. `from` is the position at which to
+    /// continue.
     Beyond {
         bytes_max: u64,
         from: Option<u64>,
     },
-    /// Deletes the oldest ones, until the rest is within so many bytes. The newest one stays.
+    /// Deletes the oldest dead letters until the rest fits into this many bytes. The newest dead letter always stays.
     Trim(u64),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Poll {
+pub struct BufferPoll {
     /// The cursor of the last answer. `None` starts at the oldest record.
-    pub cursor: Option<Cursor>,
-    /// Bytes of memory for records.
+    pub cursor: Option<BufferCursor>,
+    /// Bytes of memory that the consumer has free for further records.
     pub room: u64,
-    /// Records of so many bytes fill the buffer.
+    /// The buffer is full when its records have this many bytes.
     pub bytes_max: u64,
-    /// From so many bytes of dead letters on, the observers refuse some keys (ADR 0067).
+    /// When the dead letters reach this many bytes, the observers refuse records with certain keys (ADR 0067).
     pub letter_bytes_max: u64,
-    /// The result of a check of the sink, if there was a reason for one.
+    /// The result of a health check of the sink; `None` if no check was needed.
     pub reaches_sink: Option<bool>,
 }
 
-/// The place of the next read. It holds while this node keeps its lease and its history.
+/// The position of the next read in a buffer. It is valid while this node keeps its lease and its Raft history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cursor {
+pub struct BufferCursor {
     pub(super) tenure: (u64, u64),
     pub(super) position: u64,
 }
 
 pub enum BufferAnswer {
-    /// There is no Raft log, or it cannot do that now.
+    /// There is no Raft log, or it cannot serve the query now.
     Unavailable,
-    /// With the number of records or dead letters that it concerned.
+    /// The change was applied to this many records or dead letters.
     Applied(u64),
-    Read(Reading),
+    Read(BufferReadResult),
 }
 
 #[derive(Default)]
-pub struct Reading {
+pub struct BufferReadResult {
     pub status: BufferStatus,
-    /// `None` while this node must not send.
-    pub cursor: Option<Cursor>,
-    /// The cursor of the poll still holds. Otherwise the consumer forgets the records that it has.
+    /// The position for the next poll; `None` while this node must not send records to the sink.
+    pub cursor: Option<BufferCursor>,
+    /// True if the poll's cursor was still valid. Otherwise the consumer must discard the records that it has.
     pub is_sequel: bool,
-    /// Each with its time of creation and its bytes, unless no disk has an intact copy.
-    pub records: Vec<(Mark, Option<(Epoch, Bytes)>)>,
-    /// Only for [`BufferQuery::Survey`].
-    pub marks: Vec<Mark>,
+    /// The records, each with its creation time and bytes. These are `None` if no disk has an intact copy.
+    pub records: Vec<(BufferRecordId, Option<(Epoch, Bytes)>)>,
+    /// The positions and checksums of the first records. Filled only for [`BufferQuery::Survey`].
+    pub marks: Vec<BufferRecordId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BufferStatus {
-    /// The Raft log surely has no such buffer.
+    /// True if the Raft log certainly has no such buffer.
     pub is_absent: bool,
     pub is_owner: bool,
-    /// This node has the lease, or stands in for an owner that is down. Only it reports the buffer, so that the answers of all nodes add up.
+    /// True if this node has the lease, or stands in for an owner that is down. Only this node reports the buffer, so that
+    /// the answers of all nodes can be summed.
     pub is_reporter: bool,
-    /// Some node has the lease, and does not reach the sink.
+    /// True if the node that has the lease cannot reach the sink.
     pub is_owner_failing: bool,
     pub records: u64,
     pub bytes: u64,
     pub dead_letters: u64,
     pub letter_bytes: u64,
-    /// Dead letters leave only from the front, so all known ones are still there while this stays the same.
-    pub first_letter: Option<Mark>,
+    /// Identifies the oldest dead letter. Dead letters leave only from the front, so none was removed while this value is
+    /// unchanged.
+    pub first_letter: Option<BufferRecordId>,
     pub oldest: Option<Epoch>,
 }

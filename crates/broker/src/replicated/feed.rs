@@ -1,87 +1,90 @@
-//! The messages that a shard has got without their bytes, and its requests for these. `shard/fetch.rs` has the inputs.
+//! Queue items that a shard has got without their message bytes, and its requests to read the bytes. `shard/fetch.rs` has
+//! the inputs.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use consensus::{Blob, Contents};
+use consensus::{Blob, BlobContents};
 use mqtt::Message;
 
 use super::item::Delivery;
-use super::notice::Errand;
+use super::notice::FetchPurpose;
 use crate::mailbox::QueuedMessage;
 
-/// Bytes that a shard reads at a time.
+/// Maximum number of bytes that a shard has in running reads from the Raft journal.
 const READING_BYTES: u64 = 4 << 20;
-/// Bytes that all connections of a shard read ahead, and the range of one's share.
+/// Bytes that all connections of a shard read ahead together. `SHARE_BYTES` is the minimum and maximum for one connection.
 const AHEAD_BYTES: usize = 8 << 20;
 const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
-/// Connections share the messages that they have read from this size on.
+/// Minimum size of a message that connections share in memory after it was read.
 const SHARED_BYTES_MIN: usize = 1 << 10;
 
 /// The messages of a connection that are not in its mailbox yet.
 #[derive(Default)]
-pub(crate) struct Feed {
+pub(crate) struct DeliveryFeed {
     pub unread: VecDeque<Delivery>,
-    /// It is in [`Fetches::waiting`], or its read is in progress.
+    /// True if the connection is in [`MessageFetches::waiting`], or its read is in progress.
     pub is_fetching: bool,
-    /// An earlier connection may have sent the messages before this position. It has surely tried those before the second one.
+    /// An earlier connection may have sent the messages before this position. It has certainly tried those before
+    /// `tried_until`.
     pub repeats_until: u64,
     pub tried_until: u64,
-    /// Some of them have only their PUBREL left.
+    /// True if some of the repeated QoS 2 messages need only their PUBREL.
     pub has_pubrels: bool,
-    /// New messages of QoS 0 pass by the Raft log. They wait here for the older ones before this position.
+    /// New QoS 0 messages bypass the Raft log. They wait in `late` for the older messages before this position.
     pub late_until: u64,
-    /// Each with the value that this position had at its arrival.
+    /// The waiting QoS 0 messages, each with the value that `late_until` had at its arrival.
     pub late: VecDeque<(u64, QueuedMessage)>,
     pub late_bytes: usize,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Reader {
+pub(crate) enum FetchRequester {
     Connection { slot: u32, serial: u64 },
     Errands,
 }
 
 #[derive(Default)]
-pub(crate) struct Fetches {
-    pub waiting: VecDeque<Reader>,
-    /// By their numbers.
-    under_way: BTreeMap<u64, (Reader, Vec<Blob>)>,
+pub(crate) struct MessageFetches {
+    pub waiting: VecDeque<FetchRequester>,
+    /// The reads in progress, by their numbers.
+    under_way: BTreeMap<u64, (FetchRequester, Vec<Blob>)>,
     bytes: u64,
     last: u64,
-    /// Messages that connections may still have, by their checksums, and the bytes that have come since unused ones were removed.
+    /// Messages that connections may still share, by checksum. `new_bytes` counts the bytes read since unused entries were
+    /// removed.
     shared: BTreeMap<u64, Message>,
     new_bytes: u64,
-    /// The number of connections with a [`Feed`].
+    /// The number of connections with a [`DeliveryFeed`].
     pub feeds: usize,
-    /// If there is any, the first one is being read.
-    pub errands: VecDeque<(Errand, Delivery)>,
+    /// Messages that the shard has to read for other purposes than a connection. The first entry is always being read.
+    pub errands: VecDeque<(FetchPurpose, Delivery)>,
 }
 
-impl Fetches {
-    pub fn share(&self) -> usize {
+impl MessageFetches {
+    pub fn read_ahead_per_connection(&self) -> usize {
         (AHEAD_BYTES / self.feeds.max(1)).clamp(SHARE_BYTES.0, SHARE_BYTES.1)
     }
 
-    pub fn next_reader(&mut self) -> Option<Reader> {
+    pub fn next_reader(&mut self) -> Option<FetchRequester> {
         self.waiting.pop_front_if(|_| self.bytes < READING_BYTES)
     }
 
-    /// Returns the number of the read.
-    pub fn begin(&mut self, reader: Reader, blobs: &[Blob]) -> u64 {
-        (self.last, self.bytes) = (self.last + 1, self.bytes + total(blobs));
+    /// Registers a read of these blobs, and returns its number.
+    pub fn begin_read(&mut self, reader: FetchRequester, blobs: &[Blob]) -> u64 {
+        (self.last, self.bytes) = (self.last + 1, self.bytes + total_bytes(blobs));
         self.under_way.insert(self.last, (reader, blobs.to_vec()));
         self.last
     }
 
-    /// Returns the messages by their checksums. `None`: no node has that one.
-    pub fn end(
+    /// Finishes a read, and returns its messages by checksum. A message is `None` if no node has it.
+    pub fn finish_read(
         &mut self,
         number: u64,
-        contents: Contents,
-    ) -> Option<(Reader, BTreeMap<u64, Option<Message>>)> {
+        contents: BlobContents,
+    ) -> Option<(FetchRequester, BTreeMap<u64, Option<Message>>)> {
         let (reader, blobs) = self.under_way.remove(&number)?;
-        self.bytes -= total(&blobs);
-        self.new_bytes += total(&blobs);
+        self.bytes -= total_bytes(&blobs);
+        self.new_bytes += total_bytes(&blobs);
         if self.new_bytes >= READING_BYTES {
             self.shared.retain(|_, message| message.reference_count() > 1);
             self.new_bytes = 0;
@@ -107,23 +110,26 @@ impl Fetches {
     }
 }
 
-fn total(blobs: &[Blob]) -> u64 {
+fn total_bytes(blobs: &[Blob]) -> u64 {
     blobs.iter().map(|blob| u64::from(blob.len)).sum()
 }
 
-/// The first blobs that have to be loaded, up to one more than fit into `bytes`.
-pub(crate) fn first_missing<'a>(all: impl Iterator<Item = &'a Delivery>, mut bytes: usize) -> Vec<Blob> {
+/// Returns the first blobs that have to be loaded: as many as fit into `bytes`, plus at most one more.
+pub(crate) fn first_missing_blobs<'a>(
+    all: impl Iterator<Item = &'a Delivery>,
+    mut bytes: usize,
+) -> Vec<Blob> {
     let fits = |blob: &Blob| {
         let left = bytes;
         bytes = bytes.saturating_sub(blob.len as usize);
         left > 0
     };
-    all.filter_map(Delivery::missing).take_while(fits).collect()
+    all.filter_map(Delivery::missing_blob).take_while(fits).collect()
 }
 
-/// Gives a delivery its message if that was read. Returns false if it is lost.
-pub(crate) fn complete(delivery: &mut Delivery, read: &BTreeMap<u64, Option<Message>>) -> bool {
-    let Some(message) = delivery.missing().and_then(|blob| read.get(&blob.sum)) else { return true };
+/// Gives a delivery its message if the message is in `read`. Returns false if the message is lost.
+pub(crate) fn fill_in_message(delivery: &mut Delivery, read: &BTreeMap<u64, Option<Message>>) -> bool {
+    let Some(message) = delivery.missing_blob().and_then(|blob| read.get(&blob.sum)) else { return true };
     delivery.message.clone_from(message);
     message.is_some()
 }

@@ -1,46 +1,46 @@
 //! The index of the subscriptions of replicated sessions, and the routes to the Raft log that follow from it.
 //!
-//! A delivery with QoS 1 or 2 goes through the Raft log. One with QoS 0 does so only if the client is away or the subscription is shared:
-//! otherwise the shard of the connection makes it.
+//! A delivery with QoS 1 or 2 goes through the Raft log. A delivery with QoS 0 does so only if the client is offline or the
+//! subscription is shared. Otherwise the shard of the connection delivers it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::admission::weight_of;
+use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
-use crate::routes::{Destination, GroupCount, Table, shared};
+use crate::routes::{Destination, GroupCount, Table, split_shared_filter};
 use crate::slots::Slots;
 use crate::subscription::Target;
 
 /// A change of the routes to the Raft log.
 #[derive(Debug)]
-pub(super) enum Route {
+pub(super) enum RouteChange {
     Plain { filter: Arc<str>, was: Option<Destination>, is: Option<Destination> },
     Shared { key: Arc<str>, count: GroupCount },
 }
 
 /// The members of a shared group, each list sorted by slot.
 #[derive(Default)]
-pub(super) struct Members {
+pub(super) struct GroupMembers {
     attached: Vec<Target>,
     pub detached: Vec<Target>,
 }
 
-impl Members {
-    /// Counts through the members, the connected ones first.
+impl GroupMembers {
+    /// Returns the member with index `n` modulo the member count. Connected members come first.
     pub fn nth(&self, n: u64) -> Target {
         let n = (n % u64::from(self.count().members)) as usize;
         self.attached.get(n).copied().unwrap_or_else(|| self.detached[n - self.attached.len()])
     }
 
-    /// The same among the connected ones, if there are any.
+    /// Returns the connected member with index `n` modulo their count, or any member if none is connected.
     pub fn nth_connected(&self, n: u64) -> Target {
         self.nth(n.checked_rem(self.attached.len() as u64).unwrap_or(n))
     }
 
-    /// The connected members in a circle, from the n-th on.
+    /// Iterates once over all connected members, starting at index `n` and wrapping around.
     pub fn connected_from(&self, n: u32) -> impl Iterator<Item = Target> {
         let (earlier, later) = self.attached.split_at(n as usize % self.attached.len().max(1));
         later.iter().chain(earlier).copied()
@@ -52,16 +52,16 @@ impl Members {
     }
 }
 
-/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the Raft log, and that need all; and those with a
-/// connection.
+/// Counts of a filter's subscriptions: those that need QoS 1 and 2 messages in the Raft log, those that need all messages
+/// there, and those whose client is connected.
 #[derive(Clone, Copy, Default)]
-struct Demand {
+struct SubscriptionCounts {
     acknowledged: u32,
     all: u32,
     attached: u32,
 }
 
-impl Demand {
+impl SubscriptionCounts {
     fn destination(self) -> Option<Destination> {
         if self.all > 0 {
             Some(Destination::LOG)
@@ -71,7 +71,7 @@ impl Demand {
     }
 }
 
-/// The facts of a session on which its routes depend.
+/// The properties of a session on which its routes depend.
 #[derive(Clone, Copy)]
 pub(super) struct Subscriber {
     slot: u32,
@@ -81,15 +81,15 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    pub fn of(slot: u32, session: &Session) -> Subscriber {
+    pub fn from_session(slot: u32, session: &Session) -> Subscriber {
         let (keeps_qos0, upgrades_qos) = (session.rules.keeps_qos0, session.rules.upgrades_qos);
         Subscriber { slot, is_attached: session.is_attached(), keeps_qos0, upgrades_qos }
     }
 
-    fn demand(self, options: u32) -> Demand {
+    fn subscription_counts(self, options: u32) -> SubscriptionCounts {
         let is_acknowledged = Options::unpack(options).qos > 0;
         let all = (self.keeps_qos0 && !self.is_attached) || (self.upgrades_qos && is_acknowledged);
-        Demand {
+        SubscriptionCounts {
             acknowledged: u32::from(is_acknowledged || self.upgrades_qos),
             all: u32::from(all),
             attached: self.is_attached.into(),
@@ -98,26 +98,26 @@ impl Subscriber {
 }
 
 /// A subscription, and the session that has it.
-pub(super) type Subscribed<'a> = Option<(Subscriber, &'a Subscription)>;
+pub(super) type SessionSubscription<'a> = Option<(Subscriber, &'a Subscription)>;
 
-pub(super) struct Filters {
+pub(super) struct SubscriptionIndex {
     pub plain: Table<Target>,
-    /// By the id of the filter.
-    demands: Slots<Demand>,
-    /// The number of plain filters that a connection has.
+    /// The subscription counts of each plain filter, by filter id.
+    demands: Slots<SubscriptionCounts>,
+    /// The number of plain filters to which at least one connected client subscribes.
     attached: usize,
-    /// By `$share/<group>/<filter>` or `$queue/<filter>`.
-    pub groups: BTreeMap<Arc<str>, Members>,
-    /// The plain filters that have a weight, each with that, and whether the shards know that.
+    /// The members of each shared group, by `$share/<group>/<filter>` or `$queue/<filter>`.
+    pub groups: BTreeMap<Arc<str>, GroupMembers>,
+    /// The non-zero admission weights of plain filters. `has_told_weights` is true if the shards know the current values.
     pub weights: BTreeMap<Arc<str>, u32>,
     pub has_told_weights: bool,
-    /// Changes that the shards do not know. `None`: they need all routes anew.
-    pub changes: Option<VecDeque<Route>>,
+    /// Route changes that the shards have not got yet. `None` means that the shards need all routes again.
+    pub changes: Option<VecDeque<RouteChange>>,
 }
 
-impl Filters {
-    pub fn new(seed: u64) -> Filters {
-        Filters {
+impl SubscriptionIndex {
+    pub fn new(seed: u64) -> SubscriptionIndex {
+        SubscriptionIndex {
             plain: Table::new(seed),
             demands: Slots::default(),
             attached: 0,
@@ -128,8 +128,8 @@ impl Filters {
         }
     }
 
-    /// The plain subscriptions to a topic. If a session has several, their order does not depend on the history of the index.
-    /// Returns the number of their filters.
+    /// Collects the plain subscriptions that match a topic, and returns the number of matching filters. If a session has
+    /// several such subscriptions, their order does not depend on the history of the index.
     pub fn matches(&self, topic: &str, into: &mut Vec<Target>) -> usize {
         let mut filters = 0;
         self.plain.matches(topic, |_, targets| {
@@ -143,29 +143,29 @@ impl Filters {
     }
 
     /// The number of plain subscriptions to a topic.
-    pub fn count(&self, topic: &str) -> usize {
+    pub fn count_matches(&self, topic: &str) -> usize {
         let mut count = 0;
         self.plain.matches(topic, |_, targets| count += targets.len());
         count
     }
 
     /// The number of filters for which no shard has a route.
-    pub fn unrouted(&self) -> usize {
+    pub fn unrouted_filter_count(&self) -> usize {
         self.plain.len() - self.attached + self.groups.len()
     }
 
-    /// The copy of a filter's text that the index has, so that many sessions share it.
+    /// Replaces `filter` by the index's copy of the same text, so that many sessions share one string.
     pub fn intern(&self, filter: &mut Arc<str>) {
-        if let Some(known) = self.plain.find(filter).and_then(|id| self.plain.shared_filter(id)) {
+        if let Some(known) = self.plain.find(filter).and_then(|id| self.plain.filter_arc(id)) {
             *filter = Arc::clone(known);
         }
     }
 
-    /// A subscription has begun, ended or changed, or its session has changed.
-    pub fn change(&mut self, was: Subscribed<'_>, is: Subscribed<'_>) {
+    /// Updates the index after a subscription has begun, ended or changed, or its session has changed.
+    pub fn update_subscription(&mut self, was: SessionSubscription<'_>, is: SessionSubscription<'_>) {
         let Some((Subscriber { slot, .. }, Subscription { filter, .. })) = is.or(was) else { return };
 
-        let route = match shared(filter) {
+        let route = match split_shared_filter(filter) {
             Some(_) => Some(self.change_member(slot, filter, is)),
             None => self.change_plain(slot, filter, was, is),
         };
@@ -178,9 +178,9 @@ impl Filters {
         &mut self,
         slot: u32,
         filter: &Arc<str>,
-        was: Subscribed<'_>,
-        is: Subscribed<'_>,
-    ) -> Option<Route> {
+        was: SessionSubscription<'_>,
+        is: SessionSubscription<'_>,
+    ) -> Option<RouteChange> {
         let change = i64::from(is.is_some()) - i64::from(was.is_some());
         let id = match is {
             Some((_, new)) => self.plain.insert(Arc::clone(filter), Target::new(slot, new.options)).id,
@@ -191,9 +191,10 @@ impl Filters {
             }
         };
         if !self.demands.contains(id.0 as usize) {
-            self.demands.replace(id.0 as usize, Demand::default());
+            self.demands.replace(id.0 as usize, SubscriptionCounts::default());
         }
-        let [less, more] = [was, is].map(|side| side.map(|(by, s)| by.demand(s.options)).unwrap_or_default());
+        let [less, more] =
+            [was, is].map(|side| side.map(|(by, s)| by.subscription_counts(s.options)).unwrap_or_default());
         let demand = &mut self.demands[id.0 as usize];
         let was = demand.destination();
         demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
@@ -206,16 +207,16 @@ impl Filters {
         if count == 0 {
             self.demands.remove(id.0 as usize);
         }
-        let weight = weight_of(filter, count);
-        if change != 0 && weight != weight_of(filter, count.saturating_add_signed(-change)) {
+        let weight = filter_weight(filter, count);
+        if change != 0 && weight != filter_weight(filter, count.saturating_add_signed(-change)) {
             self.weights.remove(filter);
             self.weights.extend((weight > 0).then(|| (Arc::clone(filter), weight)));
             self.has_told_weights = false;
         }
-        (is != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is })
+        (is != was).then(|| RouteChange::Plain { filter: Arc::clone(filter), was, is })
     }
 
-    fn change_member(&mut self, slot: u32, key: &Arc<str>, is: Subscribed<'_>) -> Route {
+    fn change_member(&mut self, slot: u32, key: &Arc<str>, is: SessionSubscription<'_>) -> RouteChange {
         let members = self.groups.entry(Arc::clone(key)).or_default();
         for (list, is_attached) in [(&mut members.attached, true), (&mut members.detached, false)] {
             let at = list.partition_point(|member| member.session() < slot);
@@ -227,17 +228,20 @@ impl Filters {
         if count.members == 0 {
             self.groups.remove(key);
         }
-        Route::Shared { key: Arc::clone(key), count }
+        RouteChange::Shared { key: Arc::clone(key), count }
     }
 
-    /// Queues all routes. The first are those for which `#` cannot stand in.
+    /// Queues all routes for announcement. The routes that a temporary `#` route cannot cover come first.
     pub fn announce_all(&mut self) {
-        let groups =
-            self.groups.iter().map(|(key, of)| Route::Shared { key: Arc::clone(key), count: of.count() });
-        let mut all: VecDeque<Route> = groups.collect();
+        let groups = self
+            .groups
+            .iter()
+            .map(|(key, of)| RouteChange::Shared { key: Arc::clone(key), count: of.count() });
+        let mut all: VecDeque<RouteChange> = groups.collect();
         for (id, text, _) in self.plain.iter() {
-            let Some(filter) = self.plain.shared_filter(id).cloned() else { continue };
-            let route = Route::Plain { filter, was: None, is: self.demands[id.0 as usize].destination() };
+            let Some(filter) = self.plain.filter_arc(id).cloned() else { continue };
+            let route =
+                RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].destination() };
             if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
         }
         self.changes = Some(all);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
 
-/// A full filter takes one of so many other ids for a known one.
+/// Bits per client id. A full filter has one false positive in this many look-ups.
 const BITS_PER_ID: usize = 32;
 const BITS_MIN: usize = 1 << 14;
 
@@ -40,7 +40,7 @@ impl PartialEq for IdFilter {
     }
 }
 
-/// The writing side. Ids cannot be removed, so a full filter is replaced.
+/// The writing side of the Bloom filter. Ids cannot be removed, so a full filter is replaced by a new one.
 pub(super) struct IdFilterWriter {
     pub filter: IdFilter,
     capacity: usize,
@@ -53,7 +53,8 @@ impl IdFilterWriter {
         IdFilterWriter { filter: IdFilter { hasher, words }, capacity: bits / BITS_PER_ID }
     }
 
-    /// `all`: the hashes of all ids, with the new one.
+    /// Adds the hash of an id. `all` yields the hashes of all ids including the new id, in case the filter has to be
+    /// rebuilt.
     pub fn insert(&mut self, hash: u32, all: impl ExactSizeIterator<Item = u32>) {
         if self.capacity > 0 {
             return self.set(hash);
@@ -69,7 +70,7 @@ impl IdFilterWriter {
     }
 }
 
-/// A shard that still has an outdated filter asks the replica.
+/// Sets all bits, so that a shard that still has this outdated filter always asks the replica.
 impl Drop for IdFilterWriter {
     fn drop(&mut self) {
         self.filter.words.iter().for_each(|word| word.store(u64::MAX, Ordering::Relaxed));

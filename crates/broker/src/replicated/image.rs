@@ -1,46 +1,47 @@
-//! The sessions as bytes, for checkpoints and snapshots. An image has the addresses of the messages.
+//! An *image* is the encoded state of the replicated sessions, for checkpoints and snapshots. It has only the addresses of
+//! messages.
 
 pub(super) mod format_1;
 
 use std::borrow::Cow;
 
 use consensus::codec::{self, Raw};
-use consensus::{Blob, Live, Moves};
+use consensus::{AddressMap, Blob, LiveBlobSet};
 use serde::{Deserialize, Serialize};
 
-use super::backlog::Cursor;
-use super::item::{Item, Stored};
-use super::pace::Pace;
+use super::backlog::ItemDeltaCodec;
+use super::item::{JournalMessage, QueueItem};
+use super::pace::DeliveryRate;
 use super::queue::Queue;
 use super::session::Session;
 use super::sessions::delayed::DelayedRecord;
 use super::sessions::wills::WillRecord;
 use super::sessions::{Counters, Sessions};
 use super::unreleased::Fingerprint;
-use super::walk::{Owner, Walk};
+use super::walk::{QueueOwner, QueueWalk};
 
-/// Begins the key of no group. The slot of a session and its fingerprints follow as numbers. Release 0.3 refuses an unknown kind of record,
-/// but overlooks a group without items behind the last session.
+/// Prefix of a fake group key, followed by a session's slot and QoS 2 fingerprints as numbers. Release 0.3 refuses an
+/// unknown record kind, but ignores a group without items after the last session.
 const FINGERPRINTS: &str = "\0fingerprints ";
 const PIECE_BYTES: usize = 256 << 10;
-/// No node has the memory for more sessions.
+/// Upper bound for session slots in an image. No node has the memory for more sessions.
 const SLOTS_MAX: u32 = 1 << 28;
-/// No entry has a larger message, and no journal a higher address.
+/// Upper bounds for the size and the journal address of a message. An image with larger values is malformed.
 const MESSAGE_BYTES_MAX: u32 = 64 << 20;
 const ADDRESS_MAX: u64 = 1 << 62;
 
 #[derive(Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "only one record exists at a time")]
-enum Record<'a> {
+enum ImageRecord<'a> {
     Counters(Counters),
-    /// By ascending slot.
+    /// One session. Sessions are written in ascending order of slots.
     Session(SessionRecord<'a>),
     /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`].
     Group(&'a str),
-    /// Of the last session or group, see [`Cursor`].
+    /// Queue items of the preceding session or group, see [`ItemDeltaCodec`].
     Items(Raw<'a>),
-    /// Of the last session.
-    Pace(Pace),
+    /// The delivery rate of the preceding session.
+    Pace(DeliveryRate),
     Will(WillRecord),
     Delayed(DelayedRecord),
 }
@@ -59,67 +60,76 @@ impl<'a> SessionRecord<'a> {
     }
 }
 
-pub struct Image {
-    walk: Walk,
-    /// They follow the queues.
-    copies: Box<dyn Iterator<Item = Record<'static>> + Send>,
-    /// The texts of the sessions so far. They follow the queues too.
+pub struct SessionsImage {
+    walk: QueueWalk,
+    /// The records of wills and delayed messages, which are written after the queues.
+    copies: Box<dyn Iterator<Item = ImageRecord<'static>> + Send>,
+    /// The QoS 2 fingerprints of the sessions written so far, as texts. They are also written after the queues.
     fingerprints: Vec<String>,
     piece: Vec<u8>,
     has_addresses: bool,
 }
 
-impl Image {
-    pub(super) fn new(sessions: &Sessions) -> Image {
+impl SessionsImage {
+    pub(super) fn new(sessions: &Sessions) -> SessionsImage {
         let mut piece = Vec::new();
-        codec::put(&mut piece, &Record::Counters(sessions.counters));
-        let (wills, delayed) = (sessions.wills.records(), sessions.delayed.records());
-        let copies = Box::new(wills.map(Record::Will).chain(delayed.map(Record::Delayed)));
-        Image { walk: Walk::new(sessions), copies, fingerprints: Vec::new(), piece, has_addresses: true }
+        codec::put(&mut piece, &ImageRecord::Counters(sessions.counters));
+        let (wills, delayed) = (sessions.wills.image_records(), sessions.delayed.image_records());
+        let copies = Box::new(wills.map(ImageRecord::Will).chain(delayed.map(ImageRecord::Delayed)));
+        SessionsImage {
+            walk: QueueWalk::new(sessions),
+            copies,
+            fingerprints: Vec::new(),
+            piece,
+            has_addresses: true,
+        }
     }
 
-    /// The image without its addresses, which is the same on all replicas.
-    pub fn comparable(mut self) -> Vec<Vec<u8>> {
+    /// Returns the pieces of the image without journal addresses, so that they are equal on all replicas.
+    pub fn into_comparable_pieces(mut self) -> Vec<Vec<u8>> {
         self.has_addresses = false;
-        std::iter::from_fn(|| consensus::Image::next_piece(&mut self, &mut Live::default())).collect()
+        std::iter::from_fn(|| consensus::Image::next_piece(&mut self, &mut LiveBlobSet::default())).collect()
     }
 }
 
-impl consensus::Image for Image {
-    fn next_piece(&mut self, live: &mut Live) -> Option<Vec<u8>> {
+impl consensus::Image for SessionsImage {
+    fn next_piece(&mut self, live: &mut LiveBlobSet) -> Option<Vec<u8>> {
         let (mut piece, mut items) = (std::mem::take(&mut self.piece), Vec::new());
         while piece.len() < PIECE_BYTES
             && let Some(mut step) = self.walk.step()
         {
             match (step.is_first, step.owner, step.session) {
-                (true, Owner::Session(slot), Some(session)) => {
-                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session, &step.queue)));
+                (true, QueueOwner::Session(slot), Some(session)) => {
+                    codec::put(
+                        &mut piece,
+                        &ImageRecord::Session(SessionRecord::new(*slot, session, &step.queue)),
+                    );
                     self.fingerprints.extend(fingerprints_text(*slot, &session.awaiting_rel.fingerprints));
-                    if step.queue.pace != Pace::NONE {
-                        codec::put(&mut piece, &Record::Pace(step.queue.pace));
+                    if step.queue.pace != DeliveryRate::NONE {
+                        codec::put(&mut piece, &ImageRecord::Pace(step.queue.pace));
                     }
                 }
-                (true, Owner::Group(key), _) => codec::put(&mut piece, &Record::Group(key)),
+                (true, QueueOwner::Group(key), _) => codec::put(&mut piece, &ImageRecord::Group(key)),
                 _ => {}
             }
-            let mut cursor = Cursor::default();
+            let mut cursor = ItemDeltaCodec::default();
             step.take_items(|mut item| {
-                if let Some(Stored { blob, .. }) = &mut item.stored {
+                if let Some(JournalMessage { blob, .. }) = &mut item.stored {
                     live.add(blob);
                     blob.address *= u64::from(self.has_addresses);
                 }
-                cursor.put(&mut items, &item);
+                cursor.encode_item(&mut items, &item);
                 piece.len() + items.len() < PIECE_BYTES
             });
             if !items.is_empty() {
-                codec::put(&mut piece, &Record::Items(Raw(&items)));
+                codec::put(&mut piece, &ImageRecord::Items(Raw(&items)));
                 items.clear();
             }
         }
         while piece.len() < PIECE_BYTES
             && let Some(mut record) = self.copies.next()
         {
-            if let Record::Delayed(DelayedRecord::Copy { address, len, sum, .. }) = &mut record {
+            if let ImageRecord::Delayed(DelayedRecord::Copy { address, len, sum, .. }) = &mut record {
                 live.add(&Blob { address: *address, len: *len, sum: *sum });
                 *address *= u64::from(self.has_addresses);
             }
@@ -128,7 +138,7 @@ impl consensus::Image for Image {
         while piece.len() < PIECE_BYTES
             && let Some(text) = self.fingerprints.pop()
         {
-            codec::put(&mut piece, &Record::Group(&text));
+            codec::put(&mut piece, &ImageRecord::Group(&text));
         }
         Some(piece).filter(|piece| !piece.is_empty())
     }
@@ -139,47 +149,47 @@ fn fingerprints_text(slot: u32, all: &[Fingerprint]) -> Option<String> {
     (!all.is_empty()).then(|| all.iter().fold(format!("{FINGERPRINTS}{slot}"), add))
 }
 
-pub struct Loader {
+pub struct ImageLoader {
     pub(super) sessions: Sessions,
-    /// Of the next items.
-    owner: Option<Owner>,
+    /// The session or group to which the next queue items belong.
+    owner: Option<QueueOwner>,
     /// The messages of an image of format 1, by number.
-    messages: Vec<Option<Stored>>,
+    messages: Vec<Option<JournalMessage>>,
 }
 
-impl Loader {
-    pub(super) fn new(sessions: Sessions) -> Loader {
-        Loader { sessions, owner: None, messages: vec![None] }
+impl ImageLoader {
+    pub(super) fn new(sessions: Sessions) -> ImageLoader {
+        ImageLoader { sessions, owner: None, messages: vec![None] }
     }
 
-    /// `None`: the piece is malformed.
-    pub(super) fn load(&mut self, mut piece: &[u8], moves: &Moves) -> Option<()> {
+    /// Loads one piece of an image. Returns `None` if the piece is malformed.
+    pub(super) fn load(&mut self, mut piece: &[u8], moves: &AddressMap) -> Option<()> {
         while !piece.is_empty() {
             match codec::take(&mut piece)? {
-                Record::Counters(counters) => self.sessions.counters = counters,
-                Record::Session(record) => self.add_session(record)?,
-                Record::Pace(pace) => {
+                ImageRecord::Counters(counters) => self.sessions.counters = counters,
+                ImageRecord::Session(record) => self.add_session(record)?,
+                ImageRecord::Pace(pace) => {
                     let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
                     let (limits, queue) = (session.limits(), session.queue_mut());
                     (queue.limits, queue.pace) = (limits, pace);
                 }
-                Record::Group(text) if text.starts_with(FINGERPRINTS) => {
+                ImageRecord::Group(text) if text.starts_with(FINGERPRINTS) => {
                     self.add_fingerprints(&text[FINGERPRINTS.len()..])?
                 }
-                Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
-                Record::Will(record) => self.sessions.wills.load(record),
-                Record::Delayed(mut record) => {
+                ImageRecord::Group(key) => self.owner = Some(QueueOwner::Group(key.into())),
+                ImageRecord::Will(record) => self.sessions.wills.load(record),
+                ImageRecord::Delayed(mut record) => {
                     if let DelayedRecord::Copy { address, len, .. } = &mut record {
                         *address = moves.translate(*address);
                         (*len <= MESSAGE_BYTES_MAX && *address <= ADDRESS_MAX).then_some(())?;
                     }
                     self.sessions.delayed.load(record);
                 }
-                Record::Items(Raw(mut bytes)) => {
-                    let (mut cursor, mut items) = (Cursor::default(), Vec::new());
+                ImageRecord::Items(Raw(mut bytes)) => {
+                    let (mut cursor, mut items) = (ItemDeltaCodec::default(), Vec::new());
                     while !bytes.is_empty() {
-                        let mut item = cursor.take(&mut bytes)?;
-                        if let Some(Stored { blob, .. }) = &mut item.stored {
+                        let mut item = cursor.decode_item(&mut bytes)?;
+                        if let Some(JournalMessage { blob, .. }) = &mut item.stored {
                             blob.address = moves.translate(blob.address);
                             (blob.len <= MESSAGE_BYTES_MAX && blob.address <= ADDRESS_MAX).then_some(())?;
                         }
@@ -197,7 +207,7 @@ impl Loader {
         SessionRecord { slot, session, next, handed }: SessionRecord<'_>,
     ) -> Option<()> {
         let is_sorted = session.subscriptions.is_sorted_by(|a, b| a.filter < b.filter);
-        (self.owner.replace(Owner::Session(slot)) < self.owner && slot < SLOTS_MAX && is_sorted)
+        (self.owner.replace(QueueOwner::Session(slot)) < self.owner && slot < SLOTS_MAX && is_sorted)
             .then_some(())?;
         let mut session = session.into_owned();
         let queue = session.queue_mut();
@@ -217,8 +227,8 @@ impl Loader {
         Some(())
     }
 
-    fn add_items(&mut self, items: Vec<Item>) -> Option<()> {
-        self.sessions.restore(self.owner.as_ref()?, items);
+    fn add_items(&mut self, items: Vec<QueueItem>) -> Option<()> {
+        self.sessions.restore_items(self.owner.as_ref()?, items);
         Some(())
     }
 }

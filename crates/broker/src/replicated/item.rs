@@ -11,32 +11,33 @@ use serde::{Deserialize, Serialize};
 use crate::Options;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Item {
+pub(crate) struct QueueItem {
     pub position: u64,
-    /// `None` after the PUBREC.
-    pub stored: Option<Stored>,
-    /// As in [`crate::mailbox::QueuedMessage`].
+    /// The stored message; `None` for a QoS 2 message after its PUBREC.
+    pub stored: Option<JournalMessage>,
+    /// The packed delivery options, as in [`crate::mailbox::QueuedMessage`].
     pub options: u32,
     pub group: u32,
     /// Messages of a shared group with the same value go to the same member. 0: any member.
     pub affinity: u32,
 }
 
-/// In place of the affinity of a plain item, while one of two nodes is alone: it is the will of a connection on the other node, which
-/// may be alive, or any other will.
+/// Marks in the `affinity` field of a non-shared item, used while one of two nodes runs alone. `PRESUMED_WILL` is the will
+/// of a connection on the other node, which may be alive. `WILL` is any other will.
 pub(crate) const PRESUMED_WILL: u32 = 1;
 pub(crate) const WILL: u32 = 2;
 
-/// Names a record of a buffer. After a change of history another one may have its position, but not its checksum.
+/// Identifies a record of a sink buffer. After a change of Raft history another record may have its position, but not its
+/// checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Mark {
+pub struct BufferRecordId {
     pub position: u64,
     checksum: [u8; 4],
 }
 
-impl Item {
-    pub fn mark(&self) -> Mark {
-        Mark {
+impl QueueItem {
+    pub fn record_id(&self) -> BufferRecordId {
+        BufferRecordId {
             position: self.position,
             checksum: self.stored.map_or(0, |stored| stored.blob.sum as u32).to_le_bytes(),
         }
@@ -50,17 +51,19 @@ impl Item {
         Options::unpack(self.options).qos
     }
 
-    /// Milliseconds since 1970, as [`MessageRef::is_expired`] has it.
+    /// The expiry time of the message in milliseconds since 1970, consistent with [`MessageRef::is_expired`].
     pub fn expires_at(&self) -> u64 {
-        let at =
-            |stored: Stored| Some(stored.created.saturating_add((u64::from(stored.expiry?) * 1_000).max(1)));
+        let at = |stored: JournalMessage| {
+            Some(stored.created.saturating_add((u64::from(stored.expiry?) * 1_000).max(1)))
+        };
         self.stored.and_then(at).unwrap_or(u64::MAX)
     }
 }
 
-/// A message in the journal, with all that the machine has to know of it: applying an entry never reads the disk.
+/// A message in the journal, with all that the state machine needs to know about it, so that applying an entry never reads
+/// the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stored {
+pub(crate) struct JournalMessage {
     pub blob: Blob,
     pub created: u64,
     pub expiry: Option<u32>,
@@ -69,26 +72,26 @@ pub(crate) struct Stored {
     pub qos: u8,
 }
 
-impl Stored {
-    pub fn new(blob: Blob, view: &MessageRef<'_>) -> Stored {
+impl JournalMessage {
+    pub fn new(blob: Blob, view: &MessageRef<'_>) -> JournalMessage {
         let retained = view.retain.then(|| NonZeroU64::MIN | Blob::new(0, view.topic.as_bytes()).sum);
-        Stored { blob, created: view.created.0, expiry: view.expiry, retained, qos: view.qos as u8 }
+        JournalMessage { blob, created: view.created.0, expiry: view.expiry, retained, qos: view.qos as u8 }
     }
 }
 
-/// A message in transit into queues. While its entry is applied, connections get it without a read of the disk.
-pub(super) struct Arrival<'a> {
-    pub stored: Stored,
-    /// Its bytes, and a message that differs from it at most in the payload.
+/// A message that is being added to queues. While its Raft log entry is applied, connections get it without a disk read.
+pub(super) struct ArrivingMessage<'a> {
+    pub stored: JournalMessage,
+    /// The encoded message, and an already decoded message that differs from it at most in the payload.
     source: Option<(&'a [u8], &'a EncodedMessage<'a>)>,
     message: OnceCell<Option<Message>>,
 }
 
-impl<'a> Arrival<'a> {
-    pub fn new(address: u64, bytes: &'a [u8], like: &'a EncodedMessage<'a>) -> Arrival<'a> {
-        Arrival {
+impl<'a> ArrivingMessage<'a> {
+    pub fn new(address: u64, bytes: &'a [u8], like: &'a EncodedMessage<'a>) -> ArrivingMessage<'a> {
+        ArrivingMessage {
             source: Some((bytes, like)),
-            ..Stored::new(Blob::new(address, bytes), like.message()).into()
+            ..JournalMessage::new(Blob::new(address, bytes), like.message()).into()
         }
     }
 
@@ -99,28 +102,28 @@ impl<'a> Arrival<'a> {
     }
 }
 
-impl From<Stored> for Arrival<'_> {
-    fn from(stored: Stored) -> Self {
-        Arrival { stored, source: None, message: OnceCell::new() }
+impl From<JournalMessage> for ArrivingMessage<'_> {
+    fn from(stored: JournalMessage) -> Self {
+        ArrivingMessage { stored, source: None, message: OnceCell::new() }
     }
 }
 
-/// An item for a shard, with its message if that is at hand.
+/// A queue item for a shard, with its message if that is already in memory.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    pub item: Item,
+    pub item: QueueItem,
     pub message: Option<Message>,
 }
 
 impl Delivery {
-    /// The blob that has to be loaded.
-    pub fn missing(&self) -> Option<Blob> {
+    /// The blob that has to be loaded, if the message is not in memory.
+    pub fn missing_blob(&self) -> Option<Blob> {
         self.item.stored.filter(|_| self.message.is_none()).map(|stored| stored.blob)
     }
 }
 
-impl From<Item> for Delivery {
-    fn from(item: Item) -> Delivery {
+impl From<QueueItem> for Delivery {
+    fn from(item: QueueItem) -> Delivery {
         Delivery { item, message: None }
     }
 }

@@ -5,16 +5,16 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lazy<L>(Option<Box<L>>);
+pub(super) struct LazyList<L>(Option<Box<L>>);
 
-pub(super) trait List: Default + 'static {
+pub(super) trait ShrinkableList: Default + 'static {
     const EMPTY: &'static Self;
 
     /// Frees unused memory. Returns false if the list is empty.
     fn shrink(&mut self) -> bool;
 }
 
-impl<T: 'static> List for Vec<T> {
+impl<T: 'static> ShrinkableList for Vec<T> {
     const EMPTY: &'static Self = &Vec::new();
 
     fn shrink(&mut self) -> bool {
@@ -23,9 +23,9 @@ impl<T: 'static> List for Vec<T> {
     }
 }
 
-impl<L: List> Lazy<L> {
-    pub fn new(mut list: L) -> Lazy<L> {
-        Lazy(list.shrink().then(|| Box::new(list)))
+impl<L: ShrinkableList> LazyList<L> {
+    pub fn new(mut list: L) -> LazyList<L> {
+        LazyList(list.shrink().then(|| Box::new(list)))
     }
 
     pub fn shrink_to_fit(&mut self) {
@@ -33,7 +33,7 @@ impl<L: List> Lazy<L> {
     }
 }
 
-impl<L: List> Deref for Lazy<L> {
+impl<L: ShrinkableList> Deref for LazyList<L> {
     type Target = L;
 
     fn deref(&self) -> &L {
@@ -41,21 +41,21 @@ impl<L: List> Deref for Lazy<L> {
     }
 }
 
-impl<L: List> DerefMut for Lazy<L> {
+impl<L: ShrinkableList> DerefMut for LazyList<L> {
     fn deref_mut(&mut self) -> &mut L {
         self.0.get_or_insert_default()
     }
 }
 
-/// It has the encoding of its list.
-impl<L: List + Serialize> Serialize for Lazy<L> {
+/// A lazy list is encoded exactly like the list inside it.
+impl<L: ShrinkableList + Serialize> Serialize for LazyList<L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         L::serialize(self, serializer)
     }
 }
 
-impl<'de, L: List + Deserialize<'de>> Deserialize<'de> for Lazy<L> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Lazy<L>, D::Error> {
-        L::deserialize(deserializer).map(Lazy::new)
+impl<'de, L: ShrinkableList + Deserialize<'de>> Deserialize<'de> for LazyList<L> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LazyList<L>, D::Error> {
+        L::deserialize(deserializer).map(LazyList::new)
     }
 }

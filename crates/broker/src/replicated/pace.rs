@@ -1,35 +1,36 @@
-//! The speed of a connection, by the clock of the Raft log. A connection gets about as many messages ahead as it has just taken. So a fast
-//! one does not wait for commits, a slow one hoards nothing, and all together hold no more than the nodes deliver in a moment.
+//! The delivery rate of a connection, by the clock of the Raft log. A connection prefetches about as many messages as it has
+//! just acknowledged. So a fast client does not wait for commits, a slow client prefetches little, and all together hold no
+//! more than the nodes deliver in a moment.
 
 use serde::{Deserialize, Serialize};
 
 const PERIOD_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pace {
+pub(super) struct DeliveryRate {
     period: u32,
-    /// Messages that were taken in that period, and in the one before.
+    /// Number of messages that the client has taken in the period `period`, and in the period before.
     taken: [u16; 2],
 }
 
-impl Pace {
-    pub const NONE: Pace = Pace { period: 0, taken: [0; 2] };
+impl DeliveryRate {
+    pub const NONE: DeliveryRate = DeliveryRate { period: 0, taken: [0; 2] };
 
     pub fn add(&mut self, messages: u64, time: u64) {
-        *self = self.at(time);
+        *self = self.advanced_to(time);
         self.taken[0] = self.taken[0].saturating_add(messages.try_into().unwrap_or(u16::MAX));
     }
 
-    pub fn recent(self, time: u64) -> usize {
-        self.at(time).taken.into_iter().map(usize::from).sum()
+    pub fn recent_count(self, time: u64) -> usize {
+        self.advanced_to(time).taken.into_iter().map(usize::from).sum()
     }
 
-    fn at(self, time: u64) -> Pace {
+    fn advanced_to(self, time: u64) -> DeliveryRate {
         let period = (time / PERIOD_MS) as u32;
         match period.wrapping_sub(self.period) {
             0 => self,
-            1 => Pace { period, taken: [0, self.taken[0]] },
-            _ => Pace { period, taken: [0; 2] },
+            1 => DeliveryRate { period, taken: [0, self.taken[0]] },
+            _ => DeliveryRate { period, taken: [0; 2] },
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A map in pages that are copied on write, so an image is taken at once.
+//! A map made of copy-on-write pages, so that a snapshot of it can be taken at once.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -11,17 +11,17 @@ pub(super) trait PagedKey: Ord {
     fn page(&self) -> Self::Page;
 }
 
-/// No page is empty.
+/// A map made of copy-on-write pages. No page is empty.
 #[derive(Clone)]
-pub(super) struct Paged<P, K, V>(BTreeMap<P, Arc<BTreeMap<K, V>>>);
+pub(super) struct PagedMap<P, K, V>(BTreeMap<P, Arc<BTreeMap<K, V>>>);
 
-impl<P, K, V> Default for Paged<P, K, V> {
+impl<P, K, V> Default for PagedMap<P, K, V> {
     fn default() -> Self {
-        Paged(BTreeMap::new())
+        PagedMap(BTreeMap::new())
     }
 }
 
-impl<P: Ord + Copy, K: PagedKey<Page = P> + Clone, V: Clone> Paged<P, K, V> {
+impl<P: Ord + Copy, K: PagedKey<Page = P> + Clone, V: Clone> PagedMap<P, K, V> {
     pub fn get<Q: PagedKey<Page = P> + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -50,13 +50,13 @@ impl<P: Ord + Copy, K: PagedKey<Page = P> + Clone, V: Clone> Paged<P, K, V> {
         self.0.values().flat_map(|page| page.iter())
     }
 
-    /// For keys whose pages have their order.
+    /// Iterates over the entries from `first` on. The order of the pages must agree with the order of the keys.
     pub fn iter_from(&self, first: K) -> impl Iterator<Item = (&K, &V)> {
         self.0.range(first.page()..).flat_map(move |(_, page)| page.range(first.clone()..))
     }
 
-    /// The present entries, whatever changes later.
-    pub fn frozen(&self) -> impl Iterator<Item = (K, V)> + use<P, K, V> {
+    /// Iterates over a snapshot of the current entries, which later changes do not affect.
+    pub fn snapshot_iter(&self) -> impl Iterator<Item = (K, V)> + use<P, K, V> {
         self.0.clone().into_values().flat_map(Arc::unwrap_or_clone)
     }
 }

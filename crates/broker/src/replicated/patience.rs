@@ -2,46 +2,48 @@
 
 use std::time::Duration;
 
-use consensus::Outlook;
+use consensus::CommitOutlook;
 use mqtt::Now;
 
-/// The limit without a quorum, unless an operator has set one. Another node may serve the client.
+/// Default timeout of a request while there is no quorum. It is short, as another node may be able to serve the client.
 const SHORT_MS: u64 = 5_000;
-/// The same for a stalled disk, an election or a snapshot. A client gains nothing by a refusal then.
+/// Default timeout of a request during a disk stall, an election or a snapshot. A refusal would not help the client then.
 pub(super) const LONG_MS: u64 = 30_000;
-/// Milliseconds for which a quorum has to be out of reach. A status of another node may just be late.
+/// Milliseconds for which a quorum must be unreachable before requests time out early. Another node's status may just be
+/// late.
 const DOUBT_MS: u64 = 3_000;
 
-/// The outlook of the replica as a shard has it.
+/// A shard's view of whether its replica reaches a quorum. It decides how long requests may wait.
 #[derive(Default)]
-pub(crate) struct Patience {
-    outlook: Outlook,
+pub(crate) struct QuorumWaitPolicy {
+    outlook: CommitOutlook,
     changed_at: Now,
-    /// The time that this node has waited to go on alone counts for no request.
+    /// The end of this node's last wait before it continued without its peer. That wait does not count towards any request's
+    /// timeout.
     alone_at: Now,
 }
 
-impl Patience {
-    pub fn set(&mut self, outlook: Outlook, now: Now) {
-        if self.outlook == Outlook::GoingAlone {
+impl QuorumWaitPolicy {
+    pub fn set_outlook(&mut self, outlook: CommitOutlook, now: Now) {
+        if self.outlook == CommitOutlook::GoingAlone {
             self.alone_at = now;
         }
         (self.outlook, self.changed_at) = (outlook, now);
     }
 
     pub fn is_alone(&self) -> bool {
-        self.outlook == Outlook::Alone
+        self.outlook == CommitOutlook::Alone
     }
 
     pub fn reaches_quorum(&self) -> bool {
-        self.outlook == Outlook::Reachable
+        self.outlook == CommitOutlook::Reachable
     }
 
-    /// True if a request may wait beyond its [`short_wait_ms`], which no operator has set.
-    pub fn extends(&self, since: Now, now: Now) -> bool {
+    /// True if a request may wait longer than [`short_wait_ms`]. This applies only if no operator has set the timeout.
+    pub fn may_wait_longer(&self, since: Now, now: Now) -> bool {
         match self.outlook {
-            Outlook::GoingAlone => true,
-            Outlook::NoQuorum if now.since(self.changed_at) >= DOUBT_MS => false,
+            CommitOutlook::GoingAlone => true,
+            CommitOutlook::NoQuorum if now.since(self.changed_at) >= DOUBT_MS => false,
             _ => now.since(since.max(self.alone_at)) < LONG_MS,
         }
     }
@@ -52,7 +54,7 @@ pub fn short_wait_ms(setting: Option<Duration>) -> u64 {
     setting.map_or(SHORT_MS, |limit| limit.as_millis() as u64)
 }
 
-/// The same while a disk is slow, but does not fail.
+/// The milliseconds that each request may wait while a disk is slow, but has not failed.
 pub fn long_wait_ms(setting: Option<Duration>) -> u64 {
     setting.map_or(LONG_MS, |limit| limit.as_millis() as u64)
 }

@@ -1,4 +1,4 @@
-//! Records of observers on their way into the buffers of the Raft log (ADR 0043).
+//! Records that observers make for sinks, before they are appended to the buffers in the Raft log (ADR 0043).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
-use super::request::{Change, Checked, Request, Rules, Terms};
+use super::request::{CheckedMessageBytes, Request, SessionRules, SessionTerms, SessionUpdate};
 use crate::client::NEVER;
 use crate::{DropReason, Event, Options};
 
-/// The ids of the two sessions of a buffer begin with these. No client id has U+0000. [MQTT-1.5.4-2]
+/// A sink buffer is stored as two sessions, whose ids begin with these prefixes. No client id has U+0000. [MQTT-1.5.4-2]
 pub(super) const RECORDS: &str = "\0buffer ";
 pub(super) const DEAD_LETTERS: &str = "\0dead letters ";
-/// Bytes of records that an observer may hold.
+/// Maximum number of bytes of records that an observer may hold.
 const BYTES_MAX: usize = 32 << 20;
 
-/// A buffer in the Raft log, as one node names it.
+/// A node's handle for a sink buffer in the Raft log.
 #[derive(Debug)]
 pub struct Buffer {
     pub(crate) id: Arc<str>,
@@ -30,26 +30,26 @@ impl Buffer {
         Arc::new(Buffer { id, dead_id, dropped: AtomicU64::new(0) })
     }
 
-    /// The number of records that it had no capacity for, since the last call.
+    /// Returns the number of records that were dropped for lack of capacity since the last call.
     pub fn take_dropped(&self) -> u64 {
         self.dropped.swap(0, Ordering::Relaxed)
     }
 }
 
-/// The event behind a record. It decides what happens if the buffer is full.
+/// The kind of event that caused a record. It decides what happens if the buffer is full.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Trigger {
+pub enum RecordTrigger {
     #[default]
     Event,
     Published(QoS),
 }
 
-impl From<&Event<'_>> for Trigger {
-    fn from(event: &Event<'_>) -> Trigger {
+impl From<&Event<'_>> for RecordTrigger {
+    fn from(event: &Event<'_>) -> RecordTrigger {
         match event {
-            Event::Published { is_lowered: true, .. } => Trigger::Published(QoS::AtLeastOnce),
-            Event::Published { message, .. } => Trigger::Published(message.qos),
-            _ => Trigger::Event,
+            Event::Published { is_lowered: true, .. } => RecordTrigger::Published(QoS::AtLeastOnce),
+            Event::Published { message, .. } => RecordTrigger::Published(message.qos),
+            _ => RecordTrigger::Event,
         }
     }
 }
@@ -57,14 +57,14 @@ impl From<&Event<'_>> for Trigger {
 /// The records of one observer, until its shard takes them by [`crate::Effects::records`].
 #[derive(Clone, Default)]
 pub struct Records {
-    /// The trigger of the records that follow.
-    pub trigger: Trigger,
-    /// The acknowledgement of the message shall wait for the observer, see [`crate::Effects::hand_hold`].
+    /// The trigger of the records that are pushed next.
+    pub trigger: RecordTrigger,
+    /// True if the message's acknowledgement must wait for the observer, see [`crate::Effects::pass_ticket_to_observers`].
     pub wants_hold: bool,
-    /// Each with the length of its message, or 0 if that was beyond the limit.
-    list: Vec<(Arc<Buffer>, Trigger, usize)>,
+    /// The records, each with the length of its encoded message; 0 if the record exceeded the byte limit.
+    list: Vec<(Arc<Buffer>, RecordTrigger, usize)>,
     messages: Vec<u8>,
-    /// The places in the list of those whose keys are refused.
+    /// The indexes in `list` of the records whose keys are refused.
     refused: Vec<usize>,
 }
 
@@ -73,12 +73,12 @@ impl Records {
     pub fn push(&mut self, buffer: &Arc<Buffer>, created: Epoch, parts: &[&[u8]]) {
         let start = self.messages.len();
         if start + parts.iter().map(|part| part.len()).sum::<usize>() <= BYTES_MAX {
-            put_message(&mut self.messages, created, parts);
+            encode_record_message(&mut self.messages, created, parts);
         }
         self.list.push((buffer.clone(), self.trigger, self.messages.len() - start));
     }
 
-    /// Lets the last record meet a full buffer.
+    /// Marks the last record as refused, as if its buffer were full.
     pub fn refuse_last(&mut self) {
         self.refused.extend(self.list.len().checked_sub(1));
     }
@@ -91,13 +91,14 @@ impl Records {
         self.list.is_empty()
     }
 
-    /// True if the records of messages are too large to be taken together.
+    /// True if a record of a published message did not fit into the byte limit.
     pub fn has_overflowed(&self) -> bool {
-        self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != Trigger::Event)
+        self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != RecordTrigger::Event)
     }
 
-    /// Takes all records as encoded messages. `None` stands for one that was too large. The flag is set if its key is refused.
-    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, Trigger, Option<&[u8]>, bool)) {
+    /// Passes each record to `take` as an encoded message, or as `None` if it was too large. The flag is true if its key is
+    /// refused.
+    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, RecordTrigger, Option<&[u8]>, bool)) {
         let mut rest = &self.messages[..];
         for (at, (buffer, trigger, length)) in self.list.drain(..).enumerate() {
             let message = rest.split_off(..length).filter(|message| !message.is_empty());
@@ -110,28 +111,28 @@ impl Records {
     }
 }
 
-/// The message that is being published with its follow-ups, and its QoS.
+/// The origin and the QoS of the message that is being published, together with the messages that observers derive from it.
 #[derive(Clone, Copy, Default)]
-pub enum Root {
+pub enum PublishOrigin {
     #[default]
     Unknown,
     Client(QoS),
     Feature(QoS),
 }
 
-/// The fate of the records of one message, and of its follow-ups.
+/// The outcome of storing the sink records of one message, and of the messages that observers derive from it.
 #[derive(Default)]
-pub(crate) struct Recording {
-    pub root: Root,
-    /// The reason why the Raft log has not taken one of them.
+pub(crate) struct RecordingOutcome {
+    pub root: PublishOrigin,
+    /// The reason why the Raft log has refused one of the records.
     pub failure: Option<DropReason>,
     pub wants_hold: bool,
     /// See [`crate::Shard::refuse_next_publish`].
     pub refusal: Option<DropReason>,
 }
 
-/// Queues hold messages, so a record is the payload of one.
-pub(super) fn put_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
+/// Encodes a record as the payload of a message, because queues can hold only messages.
+pub(super) fn encode_record_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
     let (properties, qos) = (Properties::NONE, QoS::AtLeastOnce);
     MessageRef {
         topic: "r",
@@ -147,17 +148,20 @@ pub(super) fn put_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
-/// Requests that a session of a buffer exists. It has no expiry and no limit.
-pub(super) fn put_create(out: &mut Vec<u8>, id: &str) {
-    let rules = Rules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
-    codec::put(out, &Request::Prepare(Terms { id, rules, facts: Raw(&[]) }, Vec::new()));
+/// Encodes a request to create the session of a buffer unless it exists. The session has no expiry and no limit.
+pub(super) fn encode_create_buffer(out: &mut Vec<u8>, id: &str) {
+    let rules = SessionRules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
+    codec::put(out, &Request::Prepare(SessionTerms { id, rules, facts: Raw(&[]) }, Vec::new()));
 }
 
-/// Requests that it queues a message. This is the one request of format 1 that does so without a subscription.
-pub(super) fn put_append(out: &mut Vec<u8>, id: &str, message: &[u8]) {
+/// Encodes a request to append a message to a buffer. It is the only request of format 1 that queues without a subscription.
+pub(super) fn encode_append_record(out: &mut Vec<u8>, id: &str, message: &[u8]) {
     let options = Options { qos: 1, ..Options::default() }.pack();
     codec::put(
         out,
-        &Request::Absent(id, Change::Retained { message: Checked(message), options, since: u64::MAX }),
+        &Request::Absent(
+            id,
+            SessionUpdate::Retained { message: CheckedMessageBytes(message), options, since: u64::MAX },
+        ),
     );
 }

@@ -5,148 +5,158 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use config::{Overflow, Zone};
+use config::{OverflowPolicy, Zone};
 use consensus::codec::{self, Raw};
-use consensus::{Blob, NodeKey, Written};
+use consensus::{Blob, JournaledBytes, NodeKey};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::item::{Mark, Stored};
+use super::item::{BufferRecordId, JournalMessage};
 use super::unreleased::Fingerprint;
 use crate::delayed::Key;
-use crate::ownership::Restriction;
+use crate::ownership::TakeoverRestriction;
 
-/// The first byte of an [`Extension`]. No frame begins with it.
+/// The first byte of an [`Extension`]. No message frame begins with this byte.
 const EXTENSION: u8 = 0xe0;
 
-/// Everything that a shard has asked for in one turn.
+/// All requests that a shard has made to the replica in one turn of its event loop.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub struct RequestBatch {
     pub(crate) shard: u16,
-    /// Counts the batches of the shard that have requests.
+    /// The sequence number of this batch among the shard's batches that have requests.
     pub(crate) number: u64,
     pub(crate) requests: Vec<u8>,
-    /// The shard wants to know when all nodes route by these requests.
+    /// True if the shard wants to be told when all nodes have the routes from these requests.
     pub(crate) has_routes: bool,
-    /// Client ids that may have a session. The replica answers without the Raft log.
-    pub(crate) probes: Vec<(Address, Arc<str>, Probe)>,
-    /// Connections that were refused, in ascending order: see [`withdraw`].
+    /// Look-ups of client ids that may have a session. The replica answers them locally, without a Raft log entry.
+    pub(crate) probes: Vec<(ConnAddress, Arc<str>, SessionProbe)>,
+    /// Serial numbers of the refused connections, in ascending order: see [`withdraw_refused`].
     pub(crate) refused: Vec<u64>,
-    /// Messages to read from the disk: the number of the read, and the slot of their session.
+    /// Messages to read from disk: the number of the read, the slot of their session, and their blobs.
     pub(crate) fetches: Vec<(u64, Option<u32>, Vec<Blob>)>,
 }
 
-/// The subject of a probe.
+/// The kind of a local look-up of a client id in the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Probe {
+pub(crate) enum SessionProbe {
     Session,
-    /// A session with messages. Only its client is admitted while memory is short.
+    /// Asks for a session that has queued messages. While memory is short, only clients with such a session are admitted.
     Queue,
-    /// The owner of the session. The address has no slot.
+    /// Asks for the owner of the session. The address in this look-up has no slot.
     Owner,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request<'a> {
-    /// `frame` is that of [`crate::frame`].
+    /// Publishes a message. `frame` has the format of [`crate::frame`].
     Publish {
         by: Publisher,
         #[serde(borrow)]
         frame: Raw<'a>,
     },
-    /// A change by the connection that has the session. It has no effect once that has lost the session.
-    Session(Handle, Change<'a>),
-    Attach(Attach<'a>),
+    /// A change by the connection that is attached to the session. It has no effect once that connection has lost the
+    /// session.
+    Session(AttachmentToken, SessionUpdate<'a>),
+    Attach(AttachRequest<'a>),
     /// A change by an operator, of a session without a connection.
-    Absent(&'a str, Change<'a>),
+    Absent(&'a str, SessionUpdate<'a>),
     /// A session in memory is about to move into the Raft log, which keeps messages for it from now on.
-    Prepare(Terms<'a>, Vec<Subscription>),
-    /// It has moved.
-    Adopt(Box<Adopted<'a>>),
-    /// It stays in memory.
+    Prepare(SessionTerms<'a>, Vec<Subscription>),
+    /// Completes the move of a session from memory into the Raft log.
+    Adopt(Box<AdoptedSession<'a>>),
+    /// Cancels the move of a session into the Raft log: the session stays in memory.
     Unprepare(&'a str),
     /// The node has ended all its connections with replicated sessions.
     Reset,
 }
 
-/// A request of the current rules. It travels as a [`Request::Publish`] without a valid frame, which has no effect with the rules of
-/// format 1. An unknown [`Request`] would end the whole proposal there.
+/// A request that needs the current replication rules. It is encoded as a [`Request::Publish`] without a valid frame, which
+/// nodes of format 1 ignore. An unknown [`Request`] would make them skip the rest of the proposal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Extension<'a> {
-    /// A connection has sent its messages of QoS 0 before this position.
-    Passed(Handle, u64),
+    /// A connection has sent all its QoS 0 messages before this queue position.
+    Passed(AttachmentToken, u64),
     /// The shard with this number takes messages from the work queue of a group, for members without replicated sessions.
     Yield(&'a str, u16),
-    /// The group has no member of any kind.
+    /// Drops the work queue of a shared group that has no members, replicated or not.
     Abandon(&'a str),
     /// Removes the expired messages that wait for the session in this slot, or for a group.
     Expire(u32),
     ExpireInGroup(&'a str),
-    /// The [`Request::Adopt`] that follows is from another history. It has only packet identifiers to release. With `subscribes` an
-    /// existing session gets its subscriptions too.
+    /// The next [`Request::Adopt`] comes from another Raft history, and its messages are only packet identifiers to release.
+    /// With `subscribes`, an existing session also gets the imported subscriptions.
     Import {
         subscribes: bool,
-        /// Release 0.3 neither writes nor reads it. It needs rules 3.
+        /// Further state of the imported session. Release 0.3 neither writes nor reads this field. It needs version 3 of the
+        /// rules.
         #[serde(deserialize_with = "codec::or_default")]
-        past: Option<Past>,
+        past: Option<ImportedSessionState>,
     },
-    /// A message from another history, and whether it is a will. With rules 3 that is dropped if its client is connected.
-    Imported(Checked<'a>, Vec<Recipient<'a>>, #[serde(deserialize_with = "codec::or_default")] bool),
-    /// The node that went on alone has company again.
+    /// A message from another Raft history, and whether it is a will. With rules version 3, a will is dropped if its client
+    /// is connected.
+    Imported(
+        CheckedMessageBytes<'a>,
+        Vec<Recipient<'a>>,
+        #[serde(deserialize_with = "codec::or_default")] bool,
+    ),
+    /// The node that continued alone has a peer again.
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
-    /// With the id of one of its two sessions.
+    /// A request about a sink buffer, with the id of one of the buffer's two sessions.
     Buffer(&'a str, BufferRequest<'a>),
-    /// Drops the messages of QoS 0 that wait for the session in this slot, or for a group. Unless the queue refuses publishers instead,
-    /// the oldest others follow down to a size. Both need rules 3.
-    Shorten(u32, Amount),
-    ShortenGroup(&'a str, Amount),
-    /// New limits and expiry for a session, unless it has had a connection after that of the entry `attached_in`. It needs rules 3.
+    /// Drops the queued QoS 0 messages of the session in this slot, or of a group. Then drops the oldest other messages down
+    /// to the given size, unless the queue refuses publishers instead. Both variants need version 3 of the rules.
+    Shorten(u32, BacklogSize),
+    ShortenGroup(&'a str, BacklogSize),
+    /// Sets new limits and expiry for a session, unless a connection has attached after the entry `attached_in`. Needs rules
+    /// version 3.
     Limit {
         id: &'a str,
         attached_in: u64,
         queue: QueueRules,
         expiry: u32,
     },
-    /// Asks all shards of the cluster for [`Extension::Flushed`]. Neither changes the state.
+    /// Asks all shards of the cluster to send [`Extension::Flushed`]. Neither request changes the replicated state.
     Flush {
         shard: u16,
         round: u64,
     },
-    /// One of so many shards of a node has made this request behind the entry with this index.
+    /// A shard confirms the flush in the entry with this index. `shards` is the number of shards of its node.
     Flushed {
         index: u64,
         shard: u16,
         shards: u16,
     },
-    /// The session goes on in the memory of its node, which has the messages before the position `received`. It needs rules 3.
+    /// The session continues in the memory of its node, which has the messages before position `received`. Needs rules
+    /// version 3.
     Release {
         id: &'a str,
         attachment: u64,
         received: u64,
     },
-    /// Has each node report when it has applied this entry, as for a new subscription. It needs rules 3.
+    /// Makes each node report when it has applied this entry, as for a new subscription. Needs version 3 of the rules.
     Barrier,
-    /// Follows a message of [`Publisher::Once`]. It needs rules 3.
-    Fingerprint(Handle, Fingerprint),
+    /// The fingerprint of the preceding QoS 2 message of [`Publisher::Once`]. Needs version 3 of the rules.
+    Fingerprint(AttachmentToken, Fingerprint),
 }
 
-/// The state of an imported session beside that in [`Adopted`].
+/// The state of an imported session, in addition to the state in [`AdoptedSession`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Past {
-    /// The last entry that both histories have.
+pub(crate) struct ImportedSessionState {
+    /// The index of the last entry that both Raft histories have in common.
     pub fork: u64,
-    /// The node of its last connection, unless that has ended before the fork.
+    /// The node of the session's last connection, unless that connection ended before the fork.
     pub used_on: Option<NodeKey>,
-    /// Its connection has ended in order, at least so many milliseconds ago. Otherwise its node was lost then.
+    /// True if the connection ended normally, false if its node was lost. That happened at least `absent_ms` milliseconds
+    /// ago.
     pub is_disconnected: bool,
     pub absent_ms: u64,
     pub fingerprints: Vec<Fingerprint>,
     pub dropped: u32,
 }
 
-/// The settings of a zone for a queue. A limit of 0 is none.
+/// The settings of a zone for a session's queue. A limit of 0 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueRules {
     pub count: u32,
@@ -157,21 +167,21 @@ pub(crate) struct QueueRules {
 }
 
 impl QueueRules {
-    pub fn of(zone: &Zone) -> QueueRules {
+    pub fn from_zone(zone: &Zone) -> QueueRules {
         // In a mailbox each priority has the whole limit.
         let queues =
             1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
         QueueRules {
             count: zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0),
             bytes: zone.max_mqueue_bytes.unwrap_or(0),
-            refuses: zone.mqueue_overflow == Overflow::Refuse,
+            refuses: zone.mqueue_overflow == OverflowPolicy::Refuse,
             qos0: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
             keeps_qos0: zone.mqueue_store_qos0,
         }
     }
 
-    /// Writes them into the fields that a session has for them.
-    pub fn set_in(self, rules: &mut Rules, facts: &mut Facts<'_>) {
+    /// Writes these settings into the fields in which a session stores them.
+    pub fn write_into(self, rules: &mut SessionRules, facts: &mut ConnectionFacts<'_>) {
         (rules.queue_max, rules.keeps_qos0) = (if self.refuses { 0 } else { self.count }, self.keeps_qos0);
         (facts.queue_bytes_max, facts.qos0_max) = (self.bytes, self.qos0);
         facts.refuses_at = self.refuses.then_some(self.count);
@@ -180,21 +190,21 @@ impl QueueRules {
 
 /// The size of a backlog.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Amount {
+pub(crate) enum BacklogSize {
     Messages(u64),
     Bytes(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum BufferRequest<'a> {
-    /// Renews the lease of this node, or takes one that was last `renewed` in this entry.
+    /// Renews this node's lease, or takes over a lease whose last renewal was in the Raft log entry `renewed`.
     Claim {
         renewed: u64,
         is_failing: bool,
     },
     Release,
-    /// Removes these records. They are sorted.
-    Take(Vec<Mark>),
+    /// Removes the records with these ids, which are sorted.
+    Take(Vec<BufferRecordId>),
     /// Removes the dead letters before a position, and appends them to another session if one is named.
     Move {
         before: u64,
@@ -205,37 +215,39 @@ pub(crate) enum BufferRequest<'a> {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum DelayedRequest<'a> {
-    Keep(Key, #[serde(borrow)] Checked<'a>),
-    /// The node does not have this message any more.
+    Keep(Key, #[serde(borrow)] CheckedMessageBytes<'a>),
+    /// The proposing node no longer has this delayed message.
     Remove(Key),
-    /// The node takes the message of a lost one, and gives it a new key.
+    /// The proposing node takes over a delayed message of a lost node, and gives it a new key.
     Inherit {
         owner: NodeKey,
         old: Key,
         new: Key,
     },
-    /// This node cannot return, and needs no tombstones.
+    /// The named node cannot return, so its tombstones are no longer needed.
     Forget(NodeKey),
 }
 
-/// A `stamp` is the time of the claim of a client id, and tells its connections apart.
+/// A request about the copies of wills. A `stamp` is the time of the claim of a client id, and identifies one connection.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum WillRequest<'a> {
-    /// `renewed_by`: the shard, if it has sent this will before.
-    Keep { id: &'a str, stamp: u64, message: Body, renewed_by: Option<u16> },
-    /// The connection has ended, or its client has a newer one.
+    /// Stores the copy of a will. `renewed_by` names the shard if that shard has sent this will before.
+    Keep { id: &'a str, stamp: u64, message: CheckedMessage, renewed_by: Option<u16> },
+    /// Removes the copy of a will, because the connection has ended or its client has a newer connection.
     Remove { id: &'a str, stamp: u64 },
-    /// Another history has published the wills of a node up to this stamp.
+    /// Another Raft history has published the wills of a node up to this timestamp.
     Published(NodeKey, u64),
-    /// The node has just evicted this client. The will of its session becomes a copy, which waits for its whole delay or for any CONNECT.
+    /// The node has just evicted this client. Its session's will becomes a copy, which waits for its whole delay or for any
+    /// CONNECT.
     Hold(&'a str),
-    /// The same for a client without a session. It needs rules 3, like the next one.
+    /// Like `Hold`, for a client without a session. This variant and the next need version 3 of the rules.
     Start { id: &'a str, stamp: u64, will: Will },
-    /// Another history has counted a node as lost for so long, and had the sessions that were attached up to this entry. 0: any.
+    /// Another Raft history has considered a node lost for `for_ms`. It had the sessions attached up to `entry`; 0 means
+    /// all.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
 }
 
-/// The fields are those of [`super::item::Item`].
+/// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Recipient<'a> {
     Session { id: &'a str, options: u32, group: u32 },
@@ -243,7 +255,7 @@ pub(crate) enum Recipient<'a> {
 }
 
 impl<'a> Extension<'a> {
-    pub fn put(&self, out: &mut Vec<u8>) {
+    pub fn encode_into(&self, out: &mut Vec<u8>) {
         let mut frame = Vec::with_capacity(256);
         frame.push(EXTENSION);
         codec::put(&mut frame, self);
@@ -257,17 +269,17 @@ impl<'a> Extension<'a> {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Publisher {
-    /// The message is never withdrawn.
+    /// No connection waits for the message, so it is never withdrawn.
     Any,
     /// The connection with this serial number.
     Connection(u64),
-    /// The same with a replicated session, which notes the packet identifier of this QoS 2 message.
-    Once(u64, Handle, u16),
+    /// Like `Connection`, with a replicated session that records the packet identifier of this QoS 2 message.
+    Once(u64, AttachmentToken, u16),
 }
 
-/// Numbers are packet identifiers.
+/// A change of one replicated session. The `u16` values are packet identifiers.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Change<'a> {
+pub(crate) enum SessionUpdate<'a> {
     /// A message has reached the client, or was dropped.
     Taken(u16),
     /// The client has sent PUBREC.
@@ -275,16 +287,18 @@ pub(crate) enum Change<'a> {
     /// The client has sent PUBREL.
     Released(u16),
     Subscribe(Subscription),
-    /// For a group that an absent client has left before, it says that the group has members to take its messages.
+    /// Ends a subscription. For a shared group that an offline client has already left, it says that other members can take
+    /// its messages.
     Unsubscribe(&'a str),
-    /// A retained message for a new subscription, unless the queue has a newer one from the position `since` on.
+    /// A retained message for a new subscription. It is skipped if the queue has a newer one for the topic at or after
+    /// position `since`.
     Retained {
-        message: Checked<'a>,
+        message: CheckedMessageBytes<'a>,
         options: u32,
         since: u64,
     },
     Will(Option<Will>),
-    /// The connection has ended. No message from the position `sent` on has left.
+    /// The connection has ended. No message at or after position `sent` has been sent.
     Detach {
         sent: u64,
         expiry: u32,
@@ -295,54 +309,54 @@ pub(crate) enum Change<'a> {
 
 /// One attachment of a session: the fencing token of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Handle {
+pub(crate) struct AttachmentToken {
     pub slot: u32,
     pub attachment: u64,
 }
 
-/// A connection on its node.
+/// Identifies a connection within its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Address {
+pub(crate) struct ConnAddress {
     pub shard: u16,
     pub slot: u32,
-    /// Never used again in the shard, also not as the serial number of a connection.
+    /// A serial number that the shard never reuses, not even as the serial number of a connection.
     pub serial: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Attach<'a> {
-    pub address: Address,
+pub(crate) struct AttachRequest<'a> {
+    pub address: ConnAddress,
     #[serde(borrow)]
-    pub terms: Terms<'a>,
+    pub terms: SessionTerms<'a>,
     pub clean_start: bool,
-    /// A session begins if there is none.
+    /// True if a session is created when none exists.
     pub creates: bool,
     pub will: Option<Will>,
 }
 
 /// The part of a session that each connection sets anew.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Terms<'a> {
+pub(crate) struct SessionTerms<'a> {
     pub id: &'a str,
-    pub rules: Rules,
-    /// Encoded [`Facts`].
+    pub rules: SessionRules,
+    /// The encoded [`ConnectionFacts`].
     pub facts: Raw<'a>,
 }
 
-/// The settings that decide about a session. They are in the Raft log, as nodes may have different ones.
+/// The settings that apply to a session. They are stored in the Raft log, as the configurations of nodes may differ.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Rules {
-    /// Seconds.
+pub(crate) struct SessionRules {
+    /// The session expiry interval in seconds.
     pub expiry: u32,
-    /// Messages beyond which the oldest are dropped. 0: no limit.
+    /// Maximum queue length, beyond which the oldest messages are dropped; 0 means no limit.
     pub queue_max: u32,
     pub keeps_qos0: bool,
     pub upgrades_qos: bool,
 }
 
-/// The latest connection of a session. Earlier versions keep these bytes as they are, and overlook the last fields.
+/// Details of a session's latest connection. Earlier releases keep these bytes unchanged, and ignore the last fields.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct ConnectionFacts<'a> {
     pub level: u8,
     pub is_bridge: bool,
     pub clean_start: bool,
@@ -354,26 +368,27 @@ pub(crate) struct Facts<'a> {
     pub zone: &'a str,
     pub username: Option<&'a str>,
     pub mount: &'a str,
-    /// The most messages that it has in flight. 0: unknown, or they do not leave in the order of the queue.
+    /// Maximum number of inflight messages of the connection; 0 if it is unknown, or if messages are not sent in queue
+    /// order.
     #[serde(deserialize_with = "codec::or_default")]
     pub window: u16,
-    /// The limit of the queue in bytes. 0: there is none.
+    /// The limit of the queue in bytes; 0 means no limit.
     #[serde(deserialize_with = "codec::or_default")]
     pub queue_bytes_max: u64,
-    /// A full queue refuses publishers, and has this limit in place of [`Rules::queue_max`].
+    /// If set, a full queue refuses publishers, and this limit replaces [`SessionRules::queue_max`].
     #[serde(deserialize_with = "codec::or_default")]
     pub refuses_at: Option<u32>,
-    /// The most messages of QoS 0 in the backlog, with rules 3. 0: no limit.
+    /// Maximum number of QoS 0 messages in the backlog; 0 means no limit. Used from version 3 of the rules on.
     #[serde(deserialize_with = "codec::or_default")]
     pub qos0_max: u32,
-    /// The sessions that the connection may take, with rules 3.
+    /// Limits which sessions the connection may take over. Used from version 3 of the rules on.
     #[serde(deserialize_with = "codec::or_default")]
-    pub restriction: Restriction,
+    pub restriction: TakeoverRestriction,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subscription {
-    /// With the mountpoint, and with `$share/…` or `$queue/` if it is shared.
+    /// The topic filter with the mountpoint, and with `$share/…` or `$queue/` if it is shared.
     #[serde(with = "text")]
     pub filter: Arc<str>,
     /// See [`crate::Options::pack`].
@@ -383,65 +398,70 @@ pub(crate) struct Subscription {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Will {
-    pub message: Body,
-    /// Seconds.
+    pub message: CheckedMessage,
+    /// The will delay interval in seconds.
     pub delay: u32,
 }
 
-/// A session that was in memory.
+/// A session that moves from the memory of a node into the Raft log.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Adopted<'a> {
+pub(crate) struct AdoptedSession<'a> {
     #[serde(borrow)]
-    pub terms: Terms<'a>,
+    pub terms: SessionTerms<'a>,
     pub subscriptions: Vec<Subscription>,
     pub will: Option<Will>,
     pub awaiting_rel: Vec<u16>,
-    /// Packet identifier (0: not sent), message, options and group, as in [`super::item::Item`].
-    pub messages: Vec<(u16, Option<Checked<'a>>, u32, u32)>,
+    /// Each message as packet identifier (0 if not sent), bytes, options and group, as in [`super::item::QueueItem`].
+    pub messages: Vec<(u16, Option<CheckedMessageBytes<'a>>, u32, u32)>,
 }
 
-/// A message that is checked when it is decoded.
+/// An owned message that is validated when it is deserialized.
 #[derive(Clone, Debug)]
-pub(crate) struct Body(pub Message);
+pub(crate) struct CheckedMessage(pub Message);
 
-impl Serialize for Body {
+impl Serialize for CheckedMessage {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0.as_bytes())
     }
 }
 
-impl<'de> Deserialize<'de> for Body {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Body, D::Error> {
+impl<'de> Deserialize<'de> for CheckedMessage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CheckedMessage, D::Error> {
         let message = Message::from_bytes(<&[u8]>::deserialize(deserializer)?);
-        message.map(Body).map_err(|_| de::Error::custom("not a message"))
+        message.map(CheckedMessage).map_err(|_| de::Error::custom("not a message"))
     }
 }
 
-/// The same without a copy.
+/// The borrowed bytes of a message, which are validated when they are deserialized.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Checked<'a>(pub &'a [u8]);
+pub(crate) struct CheckedMessageBytes<'a>(pub &'a [u8]);
 
-impl Checked<'_> {
-    /// `whole` has these bytes in it.
-    pub fn stored(self, whole: Written<'_>) -> Option<Stored> {
-        Some(Stored::new(Blob::new(whole.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
+impl CheckedMessageBytes<'_> {
+    /// Describes this message as stored in the journal. The bytes must lie within `whole`.
+    pub fn to_journal_message(self, whole: JournaledBytes<'_>) -> Option<JournalMessage> {
+        Some(JournalMessage::new(
+            Blob::new(whole.address_of(self.0), self.0),
+            &mqtt::message::decode(self.0).ok()?,
+        ))
     }
 }
 
-impl Serialize for Checked<'_> {
+impl Serialize for CheckedMessageBytes<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0)
     }
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for Checked<'a> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Checked<'a>, D::Error> {
+impl<'de: 'a, 'a> Deserialize<'de> for CheckedMessageBytes<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CheckedMessageBytes<'a>, D::Error> {
         let bytes = <&[u8]>::deserialize(deserializer)?;
-        mqtt::message::decode(bytes).map(|_| Checked(bytes)).map_err(|_| de::Error::custom("not a message"))
+        mqtt::message::decode(bytes)
+            .map(|_| CheckedMessageBytes(bytes))
+            .map_err(|_| de::Error::custom("not a message"))
     }
 }
 
-/// The encoding of a shared text.
+/// Serde encoding of an `Arc<str>`.
 mod text {
     use super::*;
 
@@ -454,9 +474,10 @@ mod text {
     }
 }
 
-/// Removes the messages and CONNECTs of refused connections, so that they do not take effect long after the refusal. All that one
-/// connection has in flight go at once: a later message must not get through without an earlier one. Returns the others.
-pub(crate) fn withdraw(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
+/// Returns the requests without the messages and CONNECTs of refused connections, which must not take effect long after the
+/// refusal. All of a connection's pending requests are removed together: a later message must not get through without an
+/// earlier one.
+pub(crate) fn withdraw_refused(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
     let mut kept = Vec::new();
     while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
         let serial = match &request {

@@ -1,52 +1,58 @@
-//! Brings the routes to the Raft log into the node's `Interest`, some at a time. While they are incomplete, all acknowledged messages go
-//! to the Raft log: the node must not acknowledge one because it does not know its subscriber.
+//! Adds the routes to the Raft log to the node's `Interest`, in batches. While the routes are incomplete, all QoS 1 and 2
+//! messages go to the Raft log: the node must not acknowledge and lose a message only because it does not know the
+//! subscriber yet.
 
 use std::sync::Arc;
 
-use super::filters::Route;
+use super::filters::RouteChange;
 use super::sessions::Sessions;
 use crate::routes::{Change, Destination};
 
-/// Routes that are handed over at a time. The control thread takes some milliseconds for them.
+/// Maximum number of routes in one batch. The control thread takes some milliseconds to apply them.
 const STEP: usize = 8_192;
 
 #[derive(Default)]
 pub(super) struct RouteFeed {
-    /// Changes are in flight. When the shards see them, this entry is in force.
+    /// Set while route changes are in flight: the Raft log index that is in force once the shards see them.
     under_way: Option<u64>,
-    /// All shards route by the subscriptions up to this entry.
+    /// All shards have the routes of the subscriptions up to this Raft log index.
     pub in_force: u64,
-    /// `None` before the first changes.
+    /// True while the catch-all route sends all QoS 1 and 2 messages to the Raft log; `None` before the first changes.
     takes_all: Option<bool>,
-    /// Some changes have arrived.
+    /// True once the first route changes have reached the shards.
     pub has_begun: bool,
 }
 
 /// The state of the replica that the routes are taken from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    /// It is applying a long log.
+pub(super) enum RouteSourceState {
+    /// The replica is applying a long Raft log.
     Busy,
-    /// It may lack subscriptions.
+    /// The replica may lack subscriptions.
     Behind,
     Current,
 }
 
-/// The change by which all acknowledged messages go to the Raft log.
-pub(super) fn take_all() -> Change {
+/// The route change that sends all QoS 1 and 2 messages to the Raft log.
+pub(super) fn catch_all_route() -> Change {
     Change::Add { destination: Destination::LOG_UNKNOWN, filter: "#".into() }
 }
 
 impl RouteFeed {
-    /// The next changes, which have to become visible together. None are made before the last ones have [`RouteFeed::arrived`].
-    /// The sessions have all subscriptions up to the entry `subscribed_in`.
-    pub fn next(&mut self, sessions: &mut Sessions, subscribed_in: u64, source: Source) -> Vec<Change> {
+    /// Returns the next route changes, which must become visible together; none until [`RouteFeed::mark_visible`] confirms
+    /// the last ones. The sessions have all subscriptions up to the Raft log entry `subscribed_in`.
+    pub fn next_changes(
+        &mut self,
+        sessions: &mut Sessions,
+        subscribed_in: u64,
+        source: RouteSourceState,
+    ) -> Vec<Change> {
         let mut changes = Vec::new();
         if self.under_way.is_some() {
             return changes;
         }
         let is_anew = sessions.filters.changes.is_none();
-        if is_anew && source != Source::Busy {
+        if is_anew && source != RouteSourceState::Busy {
             changes.extend(
                 [Destination::LOG, Destination::LOG_ACKNOWLEDGED]
                     .map(|destination| Change::Forget { destination }),
@@ -54,17 +60,19 @@ impl RouteFeed {
             sessions.filters.announce_all();
         }
         let is_complete = sessions.filters.changes.as_mut().is_some_and(|routes| {
-            routes.drain(..routes.len().min(STEP)).for_each(|route| translate(route, &mut changes));
+            routes
+                .drain(..routes.len().min(STEP))
+                .for_each(|route| push_interest_changes(route, &mut changes));
             if routes.is_empty() {
                 routes.shrink_to(STEP);
             }
             routes.is_empty()
         });
-        let takes_all =
-            source != Source::Current || (!is_complete && (is_anew || self.takes_all == Some(true)));
+        let takes_all = source != RouteSourceState::Current
+            || (!is_complete && (is_anew || self.takes_all == Some(true)));
         if self.takes_all.replace(takes_all) != Some(takes_all) {
             let only_known = Change::Remove { destination: Destination::LOG_UNKNOWN, filter: "#".into() };
-            changes.push(if takes_all { take_all() } else { only_known });
+            changes.push(if takes_all { catch_all_route() } else { only_known });
         }
         let entry = if is_complete { subscribed_in } else { self.in_force };
         if changes.is_empty() {
@@ -75,20 +83,20 @@ impl RouteFeed {
         changes
     }
 
-    pub fn arrived(&mut self) {
+    pub fn mark_visible(&mut self) {
         if let Some(entry) = self.under_way.take() {
             (self.in_force, self.has_begun) = (entry, true);
         }
     }
 }
 
-fn translate(route: Route, into: &mut Vec<Change>) {
+fn push_interest_changes(route: RouteChange, into: &mut Vec<Change>) {
     match route {
-        Route::Plain { filter, was, is } => {
+        RouteChange::Plain { filter, was, is } => {
             into.extend(was.map(|destination| Change::Remove { destination, filter: Arc::clone(&filter) }));
             into.extend(is.map(|destination| Change::Add { destination, filter }));
         }
-        Route::Shared { key, count } => {
+        RouteChange::Shared { key, count } => {
             into.push(Change::Members { destination: Destination::LOG, key, count })
         }
     }

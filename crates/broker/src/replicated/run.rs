@@ -1,14 +1,14 @@
-//! Runs: requests in a row that differ only in their last field, such as the messages of a burst and their acknowledgements. They are
-//! encoded like all others, and have the same effect as one by one. But their common start is encoded and checked only once.
+//! A *run* is a sequence of requests that differ only in their last field, such as the messages of a burst or their
+//! acknowledgements. They have the usual encoding and effect, but their common prefix is encoded and checked only once.
 
-use consensus::Written;
+use consensus::JournaledBytes;
 use consensus::codec::{self, Raw};
 use serde::Deserialize;
 
 use super::request::{Publisher, Request};
 
-/// Appends a [`Request::Publish`] for each of `ends`, which follows `head` in its frame.
-pub(super) fn put_messages<'a>(
+/// Appends one [`Request::Publish`] for each element of `ends`. The frame of each is `head` followed by that element.
+pub(super) fn encode_publish_run<'a>(
     out: &mut Vec<u8>,
     by: Publisher,
     head: &[u8],
@@ -19,7 +19,7 @@ pub(super) fn put_messages<'a>(
         if length.replace(end.len()) != Some(end.len()) {
             start.clear();
             codec::put(&mut start, &Request::Publish { by, frame: Raw(&[]) });
-            // This was the length of the empty frame.
+            // Remove the last byte, which is the length of the empty frame.
             start.pop();
             codec::put(&mut start, &(head.len() + end.len()));
             start.extend_from_slice(head);
@@ -30,59 +30,61 @@ pub(super) fn put_messages<'a>(
 }
 
 /// Reads the requests of a proposal.
-pub(super) struct Requests<'a> {
-    pub whole: Written<'a>,
-    /// The encoding of the last request, and the bytes behind it and its run.
+pub(super) struct RequestReader<'a> {
+    pub whole: JournaledBytes<'a>,
+    /// The encoding of the last request. `rest` has the bytes after that request and its run.
     last: &'a [u8],
     rest: &'a [u8],
 }
 
-impl<'a> Requests<'a> {
-    pub fn new(whole: Written<'a>) -> Requests<'a> {
-        Requests { whole, last: &[], rest: whole.bytes }
+impl<'a> RequestReader<'a> {
+    pub fn new(whole: JournaledBytes<'a>) -> RequestReader<'a> {
+        RequestReader { whole, last: &[], rest: whole.bytes }
     }
 
-    /// Begins behind so many bytes.
-    pub fn behind(whole: Written<'a>, offset: usize) -> Requests<'a> {
-        Requests { rest: &whole.bytes[offset..], ..Requests::new(whole) }
+    /// Creates a reader that starts at this byte offset of the proposal.
+    pub fn starting_at(whole: JournaledBytes<'a>, offset: usize) -> RequestReader<'a> {
+        RequestReader { rest: &whole.bytes[offset..], ..RequestReader::new(whole) }
     }
 
-    /// The bytes that are taken.
+    /// The number of bytes that have been read.
     pub fn offset(&self) -> usize {
         self.whole.bytes.len() - self.rest.len()
     }
 
-    /// The next request. A malformed one ends the proposal.
-    pub fn take(&mut self) -> Option<Request<'a>> {
+    /// Decodes the next request. A malformed request ends the proposal.
+    pub fn next_request(&mut self) -> Option<Request<'a>> {
         let before = self.rest;
         let request = codec::take(&mut self.rest)?;
         self.last = &before[..before.len() - self.rest.len()];
         Some(request)
     }
 
-    /// If the last request ends with the packet identifier `id`, takes the next one that differs from it only in that.
-    pub fn take_id_like(&mut self, id: u16) -> Option<u16> {
-        self.take_like(number_bytes(id.into()), Some)
+    /// Takes the next request if it differs from the last request only in its final packet identifier, which was `id`.
+    pub fn next_id_in_run(&mut self, id: u16) -> Option<u16> {
+        self.next_field_in_run(varint_len(id.into()), Some)
     }
 
-    /// If the last request ends with `frame`, takes the next one that differs from it only in that, unless `read` refuses its frame.
-    pub fn take_frame_like<R>(
+    /// Takes the next request if it differs from the last request only in its final `frame`, and `read` accepts the new
+    /// frame.
+    pub fn next_frame_in_run<R>(
         &mut self,
         frame: &[u8],
         read: impl FnOnce(&'a [u8]) -> Option<R>,
     ) -> Option<R> {
-        self.take_like(number_bytes(frame.len()) + frame.len(), read)
+        self.next_field_in_run(varint_len(frame.len()) + frame.len(), read)
     }
 
-    /// If the last request has the field `message`, takes the next one that differs from it only in that, unless `read` refuses it.
-    pub fn take_message_like<R>(
+    /// Takes the next request if it differs from the last request only in the field `message`, and `read` accepts the new
+    /// message.
+    pub fn next_message_in_run<R>(
         &mut self,
         message: &[u8],
         read: impl FnOnce(&'a [u8]) -> Option<R>,
     ) -> Option<R> {
         let offset = (self.whole.address_of(message) - self.whole.address_of(self.last)) as usize;
         let (start, end) =
-            (&self.last[..offset - number_bytes(message.len())], &self.last[offset + message.len()..]);
+            (&self.last[..offset - varint_len(message.len())], &self.last[offset + message.len()..]);
         let mut rest = self.rest.strip_prefix(start).filter(|_| start.last() < Some(&0x80))?;
         let next = codec::take(&mut rest)?;
         let (rest, result) = (rest.strip_prefix(end)?, read(next)?);
@@ -90,13 +92,14 @@ impl<'a> Requests<'a> {
         Some(result)
     }
 
-    fn take_like<T: Deserialize<'a>, R>(
+    fn next_field_in_run<T: Deserialize<'a>, R>(
         &mut self,
         field_bytes: usize,
         read: impl FnOnce(T) -> Option<R>,
     ) -> Option<R> {
         let start = &self.last[..self.last.len() - field_bytes];
-        // Unless a number ends here, the last one had more bytes than it needs, and the field begins earlier.
+        // The prefix must end with a complete varint. Otherwise the last varint was longer than necessary, and the field
+        // begins earlier.
         let mut rest = self.rest.strip_prefix(start).filter(|_| start.last() < Some(&0x80))?;
         let result = read(codec::take(&mut rest)?)?;
         self.rest = rest;
@@ -104,8 +107,8 @@ impl<'a> Requests<'a> {
     }
 }
 
-/// The bytes of an encoded number, each of which has seven of its bits.
-fn number_bytes(number: usize) -> usize {
+/// The length of a number as a varint, which has seven bits in each byte.
+fn varint_len(number: usize) -> usize {
     (number | 1).ilog2() as usize / 7 + 1
 }
 
@@ -114,23 +117,26 @@ mod tests {
     use mqtt::Epoch;
 
     use super::*;
-    use crate::replicated::records::{put_append, put_message};
-    use crate::replicated::request::Change;
+    use crate::replicated::records::{encode_append_record, encode_record_message};
+    use crate::replicated::request::SessionUpdate;
 
     #[test]
     fn a_run_of_records_ends_at_another_buffer() {
         let (mut bytes, mut messages) = (Vec::new(), Vec::new());
         for (id, length) in [("a", 1), ("a", 300), ("a", 0), ("b", 1)] {
             let mut message = Vec::new();
-            put_message(&mut message, Epoch(1), &[&vec![7; length]]);
-            put_append(&mut bytes, id, &message);
+            encode_record_message(&mut message, Epoch(1), &[&vec![7; length]]);
+            encode_append_record(&mut bytes, id, &message);
             messages.push(message);
         }
-        let mut requests = Requests::new(Written { bytes: &bytes, address: 9 });
-        let Some(Request::Absent("a", Change::Retained { message, .. })) = requests.take() else { panic!() };
-        assert_eq!(requests.take_message_like(message.0, |_| None::<()>), None);
-        assert!(std::iter::from_fn(|| requests.take_message_like(message.0, Some)).eq(&messages[1..3]));
-        assert!(matches!(requests.take(), Some(Request::Absent("b", _))));
+        let mut requests = RequestReader::new(JournaledBytes { bytes: &bytes, address: 9 });
+        let Some(Request::Absent("a", SessionUpdate::Retained { message, .. })) = requests.next_request()
+        else {
+            panic!()
+        };
+        assert_eq!(requests.next_message_in_run(message.0, |_| None::<()>), None);
+        assert!(std::iter::from_fn(|| requests.next_message_in_run(message.0, Some)).eq(&messages[1..3]));
+        assert!(matches!(requests.next_request(), Some(Request::Absent("b", _))));
     }
 
     #[test]
@@ -138,15 +144,16 @@ mod tests {
         let (by, head, bytes) = (Publisher::Connection(300), b"head", [7; 20_000]);
         let ends = [0, 0, 123, 123, 124, 5, 16_379, 16_380].map(|length| &bytes[..length]);
         let (mut run, mut singles) = (Vec::new(), Vec::new());
-        put_messages(&mut run, by, head, ends.into_iter());
+        encode_publish_run(&mut run, by, head, ends.into_iter());
         for end in ends {
             codec::put(&mut singles, &Request::Publish { by, frame: Raw(&[head, end].concat()) });
         }
         assert_eq!(run, singles);
 
-        let mut requests = Requests::new(Written { bytes: &run, address: 0 });
-        assert!(requests.take().is_some());
-        let others = std::iter::from_fn(|| requests.take_frame_like(head, |frame| frame.strip_prefix(head)));
+        let mut requests = RequestReader::new(JournaledBytes { bytes: &run, address: 0 });
+        assert!(requests.next_request().is_some());
+        let others =
+            std::iter::from_fn(|| requests.next_frame_in_run(head, |frame| frame.strip_prefix(head)));
         assert!(others.eq(ends[1..].iter().copied()));
     }
 }

@@ -2,43 +2,45 @@
 
 use std::borrow::Cow;
 
-use consensus::{NodeKey, Position, codec};
+use consensus::{EntryInfo, NodeKey, codec};
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use super::item::Item;
-use super::lazy::Lazy;
-use super::notice::Backlog;
+use super::item::QueueItem;
+use super::lazy::LazyList;
+use super::notice::BacklogSummary;
 use super::packed::SessionQueue;
-use super::queue::{Limits, Queue};
-use super::request::{Address, Facts, QueueRules, Rules, Subscription, Terms, Will};
-use super::unreleased::Unreleased;
+use super::queue::{Queue, QueueLimits};
+use super::request::{
+    ConnAddress, ConnectionFacts, QueueRules, SessionRules, SessionTerms, Subscription, Will,
+};
+use super::unreleased::AwaitingRel;
 use crate::client::NEVER;
-use crate::will::End;
+use crate::will::ConnectionEnd;
 
-/// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
-/// connect again.
+/// Minimum milliseconds between the loss of a session's node and the session's will or expiry. The subscribers on that node
+/// need this time to reconnect.
 const SETTLE_MS: u64 = 2_000;
 
-/// `sessions/merge.rs` has the rule of each field for a merge of two histories.
+/// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Session {
     pub id: Box<str>,
-    pub rules: Rules,
+    pub rules: SessionRules,
     pub facts: Box<[u8]>,
-    /// Milliseconds since 1970.
+    /// The creation time in milliseconds since 1970.
     pub created_at: u64,
-    /// The node of its latest connection, and the entry that has attached that.
+    /// The node of the latest connection. `attached_in` is the index of the Raft log entry that attached that connection.
     pub node: NodeKey,
     pub attached_in: u64,
     pub presence: Presence,
-    /// Sorted by filter.
+    /// The subscriptions, sorted by filter.
     pub subscriptions: Box<[Subscription]>,
     pub will: Option<Box<Will>>,
-    pub awaiting_rel: Lazy<Unreleased>,
-    /// Messages that the queue had no capacity for.
+    pub awaiting_rel: LazyList<AwaitingRel>,
+    /// Number of messages that were dropped because the queue was full.
     pub dropped: u32,
-    /// An image has it in records of its own. [`Session::queue`] reads it.
+    /// The message queue. Snapshots store it in separate records. Read it through [`Session::queue`].
     #[serde(skip)]
     pub queue: SessionQueue,
 }
@@ -46,12 +48,12 @@ pub(super) struct Session {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Presence {
     Attached {
-        address: Address,
+        address: ConnAddress,
         attachment: u64,
     },
-    /// Since the entry with this index and these times.
+    /// The session has had no connection since the Raft log entry with this index and these times.
     Detached {
-        how: Parting,
+        how: DetachReason,
         index: u64,
         time: u64,
         unix: u64,
@@ -59,7 +61,7 @@ pub(super) enum Presence {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Parting {
+pub(super) enum DetachReason {
     Disconnected,
     NodeLost,
     /// The session is still in the memory of a node.
@@ -67,23 +69,23 @@ pub(super) enum Parting {
 }
 
 impl Presence {
-    pub fn detached(how: Parting, Position { index, time, unix, .. }: Position) -> Presence {
+    pub fn detached(how: DetachReason, EntryInfo { index, time, unix, .. }: EntryInfo) -> Presence {
         Presence::Detached { how, index, time, unix }
     }
 
-    pub fn ends_at(self, rules: Rules) -> Option<u64> {
-        self.after(rules.expiry).filter(|_| rules.expiry != NEVER)
+    pub fn ends_at(self, rules: SessionRules) -> Option<u64> {
+        self.time_after_detach(rules.expiry).filter(|_| rules.expiry != NEVER)
     }
 
-    fn after(self, seconds: u32) -> Option<u64> {
+    fn time_after_detach(self, seconds: u32) -> Option<u64> {
         let Presence::Detached { how, time, .. } = self else { return None };
-        let least = if how == Parting::Disconnected { 0 } else { SETTLE_MS };
+        let least = if how == DetachReason::Disconnected { 0 } else { SETTLE_MS };
         Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
     }
 }
 
 impl Session {
-    pub fn new(node: NodeKey, terms: Terms<'_>, how: Parting, position: Position) -> Session {
+    pub fn new(node: NodeKey, terms: SessionTerms<'_>, how: DetachReason, position: EntryInfo) -> Session {
         Session {
             id: terms.id.into(),
             rules: terms.rules,
@@ -94,13 +96,13 @@ impl Session {
             presence: Presence::detached(how, position),
             subscriptions: Box::default(),
             will: None,
-            awaiting_rel: Lazy::default(),
+            awaiting_rel: LazyList::default(),
             dropped: 0,
             queue: SessionQueue::default(),
         }
     }
 
-    /// True if it has the records or the dead letters of a sink, and no client.
+    /// True if the session stores the records or the dead letters of a sink, and has no client.
     pub fn is_buffer(&self) -> bool {
         self.id.starts_with('\0')
     }
@@ -109,25 +111,26 @@ impl Session {
         matches!(self.presence, Presence::Attached { .. })
     }
 
-    /// True if it has a client, and that is neither connected nor still in the memory of a node.
+    /// True if the session belongs to an offline client: it is not attached, not still in a node's memory, and not a sink
+    /// buffer.
     pub fn is_absent(&self) -> bool {
         !self.is_attached() && !self.is_prepared() && !self.is_buffer()
     }
 
-    /// True if a connection may have changed it behind this entry.
+    /// True if a connection may have changed the session after the Raft log entry with this index.
     pub fn has_been_attached_since(&self, entry: u64) -> bool {
-        let has_left = matches!(self.presence, Presence::Detached { how: Parting::Disconnected, index, .. } if index > entry);
+        let has_left = matches!(self.presence, Presence::Detached { how: DetachReason::Disconnected, index, .. } if index > entry);
         self.is_attached() || self.attached_in > entry || has_left
     }
 
     #[inline]
     pub fn queue(&self) -> Cow<'_, Queue> {
-        self.queue.read(|| self.limits())
+        self.queue.view(|| self.limits())
     }
 
     #[inline]
     pub fn queue_mut(&mut self) -> &mut Queue {
-        self.queue.open(|| limits(self.rules, &self.facts))
+        self.queue.unpacked_mut(|| limits(self.rules, &self.facts))
     }
 
     /// Frees the memory that the queue of a session without a connection does not need.
@@ -138,68 +141,74 @@ impl Session {
         }
     }
 
-    pub fn limits(&self) -> Limits {
+    pub fn limits(&self) -> QueueLimits {
         limits(self.rules, &self.facts)
     }
 
     pub fn queue_rules(&self) -> QueueRules {
-        let Limits { count, bytes, refuses, qos0, .. } = self.limits();
+        let QueueLimits { count, bytes, refuses, qos0, .. } = self.limits();
         QueueRules { count: count as u32, bytes, refuses, qos0, keeps_qos0: self.rules.keeps_qos0 }
     }
 
-    pub fn backlog(&self) -> Backlog {
+    pub fn backlog_summary(&self) -> BacklogSummary {
         let queue = self.queue();
-        Backlog { len: queue.backlog.len, end: queue.next, has_qos0: queue.backlog.qos0 > 0 }
+        BacklogSummary { len: queue.backlog.len, end: queue.next, has_qos0: queue.backlog.qos0 > 0 }
     }
 
-    /// Its bytes in an image, roughly and without its subscriptions and its queue.
-    pub fn bytes(&self) -> u64 {
+    /// The approximate size of the session in a snapshot, without its subscriptions and its queue.
+    pub fn image_bytes(&self) -> u64 {
         (48 + self.id.len()
             + self.facts.len()
             + self.will.as_ref().map_or(0, |will| will.message.0.as_bytes().len())) as u64
     }
 
-    /// True if its last connection has discarded any earlier session.
+    /// True if the session's last connection had a clean start, and so has discarded any earlier session.
     pub fn has_clean_start(&self) -> bool {
-        codec::take::<Facts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
+        codec::take::<ConnectionFacts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
     }
 
     pub fn is_prepared(&self) -> bool {
-        matches!(self.presence, Presence::Detached { how: Parting::Prepared, .. })
+        matches!(self.presence, Presence::Detached { how: DetachReason::Prepared, .. })
     }
 
-    /// Its connection, if that is on this node.
-    pub fn address_at(&self, own: Option<NodeKey>) -> Option<Address> {
+    /// The address of the session's connection, if that connection is on the node `own`.
+    pub fn local_conn_address(&self, own: Option<NodeKey>) -> Option<ConnAddress> {
         match self.presence {
             Presence::Attached { address, .. } if Some(self.node) == own => Some(address),
             _ => None,
         }
     }
 
-    /// No QoS 2 message from this position on has been sent. A connection gets more than it may have in flight, but it sends in
-    /// order, and the Raft log has the PUBREC of a message before the window has capacity for another one.
-    pub fn sent_qos2(&self, unix: u64) -> u64 {
+    /// Returns the position from which no QoS 2 message has been sent. A connection gets more messages than it may have in
+    /// flight, but it sends in order, and the Raft log has a message's PUBREC before the inflight window has space for
+    /// another.
+    pub fn qos2_sent_until(&self, unix: u64) -> u64 {
         let window = self.limits().in_flight;
-        let beyond = self.handed_qos2(unix).nth(window.into()).filter(|_| window > 0);
+        let beyond = self.qos2_awaiting_pubrec(unix).nth(window.into()).filter(|_| window > 0);
         beyond.map_or(self.queue().handed, |item| item.position)
     }
 
-    /// The facts of a new connection, if its window has to be wider to cover the QoS 2 messages that earlier ones may have sent.
-    /// Release 0.3 loses the last fields with that, so all nodes do.
-    pub fn widened(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
-        self.handed_qos2(unix).next()?;
-        let (facts, end) = (codec::take::<Facts<'_>>(&mut new)?, self.sent_qos2(unix));
-        let sent = self.handed_qos2(unix).take_while(|item| item.position < end).count();
+    /// Returns the encoded facts of a new connection with a larger inflight window, if that is needed to cover the QoS 2
+    /// messages that earlier connections may have sent. Release 0.3 loses the last fields in this step, so all nodes clear
+    /// them.
+    pub fn facts_with_wider_window(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
+        self.qos2_awaiting_pubrec(unix).next()?;
+        let (facts, end) = (codec::take::<ConnectionFacts<'_>>(&mut new)?, self.qos2_sent_until(unix));
+        let sent = self.qos2_awaiting_pubrec(unix).take_while(|item| item.position < end).count();
         let window = u16::try_from(sent).unwrap_or(u16::MAX);
         (1..window).contains(&facts.window).then(|| {
             let mut bytes = Vec::new();
-            codec::put(&mut bytes, &Facts { window, qos0_max: 0, restriction: Default::default(), ..facts });
+            codec::put(
+                &mut bytes,
+                &ConnectionFacts { window, qos0_max: 0, restriction: Default::default(), ..facts },
+            );
             bytes.into()
         })
     }
 
-    /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a slot in the window.
-    fn handed_qos2(&self, unix: u64) -> impl Iterator<Item = &Item> {
+    /// Unexpired QoS 2 messages that a connection has got, without a PUBREC. An expired message may never have used an
+    /// inflight slot.
+    fn qos2_awaiting_pubrec(&self, unix: u64) -> impl Iterator<Item = &QueueItem> {
         let window = if let SessionQueue::Open(queue) = &self.queue { Some(&queue.window) } else { None };
         window
             .into_iter()
@@ -208,24 +217,24 @@ impl Session {
     }
 
     pub fn will_at(&self) -> Option<u64> {
-        self.presence.after(self.will.as_ref()?.delay.min(self.rules.expiry))
+        self.presence.time_after_detach(self.will.as_ref()?.delay.min(self.rules.expiry))
     }
 
-    /// True if its will is published so long after the loss of its node.
+    /// True if the session's will is due within `ms` milliseconds after the loss of its node.
     pub fn has_will_due_after_loss(&self, ms: u64) -> bool {
         let delay = self.will.as_ref().map(|will| u64::from(will.delay.min(self.rules.expiry)) * 1_000);
         delay.is_some_and(|delay| delay.max(SETTLE_MS) <= ms)
     }
 
-    /// Gives its will the end of its connection, which is lost.
-    pub fn end_will(&mut self, end: End) {
-        self.will.iter_mut().for_each(|will| end.set_in(&mut will.message.0));
+    /// Records in the session's will when its connection was lost.
+    pub fn set_will_end_time(&mut self, end: ConnectionEnd) {
+        self.will.iter_mut().for_each(|will| end.store_in_will(&mut will.message.0));
     }
 
-    /// A will is still open if release 0.3 has ended its connection, or a merge.
+    /// Takes the will. Its end time is still unset if release 0.3 or a merge has ended the connection, and is then set here.
     pub fn take_will(&mut self) -> Option<Box<Will>> {
-        if let Presence::Detached { how: Parting::Disconnected, unix, .. } = self.presence {
-            self.end_will(End::before(unix));
+        if let Presence::Detached { how: DetachReason::Disconnected, unix, .. } = self.presence {
+            self.set_will_end_time(ConnectionEnd::silent_before(unix));
         }
         self.will.take()
     }
@@ -238,14 +247,15 @@ impl Session {
         self.will_at().or(self.ends_at())
     }
 
-    /// The client may have released its packet identifiers in another history, and use them for new messages.
-    pub fn doubt_packet_ids(&mut self) {
+    /// Forgets the ids that await PUBREL: the client may have released them in another Raft history, and reuse them for new
+    /// messages.
+    pub fn forget_awaiting_rel_ids(&mut self) {
         if !self.awaiting_rel.ids.is_empty() {
             self.awaiting_rel.ids.clear();
         }
     }
 
-    /// Sets the subscription to a filter, or ends it. Returns the former one.
+    /// Sets the subscription to a filter, or ends it. Returns the previous subscription.
     pub fn set_subscription(&mut self, filter: &str, new: Option<Subscription>) -> Option<Subscription> {
         let mut all = std::mem::take(&mut self.subscriptions).into_vec();
         let found = all.binary_search_by(|subscription| (*subscription.filter).cmp(filter));
@@ -259,16 +269,16 @@ impl Session {
     }
 }
 
-/// The time of the CONNECT that has these [`Facts`], by the clock of its node.
+/// The time of the CONNECT in these encoded [`ConnectionFacts`], by the clock of its node.
 pub(super) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
-    codec::take::<Facts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
+    codec::take::<ConnectionFacts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
 }
 
-fn limits(rules: Rules, mut facts: &[u8]) -> Limits {
-    let facts = codec::take::<Facts<'_>>(&mut facts);
+fn limits(rules: SessionRules, mut facts: &[u8]) -> QueueLimits {
+    let facts = codec::take::<ConnectionFacts<'_>>(&mut facts);
     let (in_flight, bytes, refuses_at, qos0) =
         facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
-    Limits {
+    QueueLimits {
         count: refuses_at.unwrap_or(rules.queue_max).into(),
         bytes,
         refuses: refuses_at.is_some(),

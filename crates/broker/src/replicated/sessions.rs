@@ -1,5 +1,5 @@
-//! The replicated machine. Its state depends on the Raft log alone: not on settings, clocks or the order of a hash table. A change of what
-//! a request does needs a new version of the rules: [`Sessions::RULES`].
+//! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash
+//! table. A change in the effect of a request needs a new version of the rules: [`Sessions::RULES`].
 
 mod adoption;
 pub(super) mod buffers;
@@ -21,56 +21,60 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use consensus::{
+    AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, PendingPiece, StateSize,
+    WorkSinceCheckpoint,
+};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
-use super::filters::{Filters, Subscriber};
-use super::image::{Image, Loader, format_1};
-use super::notice::{Notice, Wanted};
+use super::filters::{Subscriber, SubscriptionIndex};
+use super::image::{ImageLoader, SessionsImage, format_1};
+use super::notice::{Notice, WantedEvents};
 use super::queue::PACKET_IDS;
-use super::request::{Change, Extension, Handle, Request, Subscription};
-use super::run::Requests;
-use super::session::{Parting, Presence, Session};
-use super::switch_back::Flush;
+use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
+use super::run::RequestReader;
+use super::session::{DetachReason, Presence, Session};
+use super::switch_back::FlushBarrier;
 use super::table::SessionTable;
-use super::walk::{Owner, WorkQueues};
-use crate::routes::shared;
+use super::walk::{QueueOwner, WorkQueues};
+use crate::routes::split_shared_filter;
 use crate::subscription::Target;
-use crate::will::End;
-use crate::{Cause, OwnedProfile};
-use queues::{Fill, Loans};
+use crate::will::ConnectionEnd;
+use crate::{ConnectionEndCause, OwnedProfile};
+use queues::{PinnedAddresses, QueueFill};
 
-/// See `versions.rs`.
+/// Version 3 of the replication rules, see `versions.rs`.
 const RULES_3: u8 = 3;
-/// Sessions whose will or end one entry brings about. The others follow in the next ones.
+/// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
 const DUE_MAX: usize = 1_000;
 /// Milliseconds that a shard may take to propose the end of a connection.
 const SHARD_LAG_MS: u64 = 50;
-/// The steps that the change of a session takes, see [`Sessions::SLICE`].
+/// The work steps that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
-/// Bytes of a queued message in memory and in an image, and of a subscription beside its filter, roughly.
+/// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
 pub(super) const ITEM_BYTES: u64 = 20;
 const SUBSCRIPTION_BYTES: u64 = 4;
-/// Bytes of memory that a further message takes at most, and a queue beside its messages. A session takes a multiple of its image.
+/// Maximum memory for one more queue item, and memory for a queue without items. A session takes a multiple of its snapshot
+/// size.
 const ITEM_MEMORY_BYTES: u64 = 24;
 const QUEUE_MEMORY_BYTES: u64 = 305;
 const MEMORY_PER_IMAGE: u64 = 4;
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Counters {
-    /// The number of the last attachment.
+    /// The number of the last attachment of a connection to a session.
     pub attachments: u64,
-    /// The last entry with a new subscription or a barrier.
+    /// The index of the last Raft log entry with a new subscription or a barrier.
     pub subscribed_in: u64,
-    /// Of the last entry.
+    /// The version of the replication rules in the last entry.
     pub rules: u8,
-    /// Before this entry another node may have gone on with the same sessions.
+    /// Before this Raft log index, another node may have continued separately with the same sessions.
     pub forked_until: u64,
 }
 
-/// A session with its [`Session::due_at`]. Most offline sessions have one, so it has no padding.
+/// The timer of a session, see [`Session::due_at`]. Most offline sessions have a timer, so the struct is packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
 struct Timer {
@@ -78,19 +82,20 @@ struct Timer {
     slot: u32,
 }
 
-/// The way of a run of messages into the queues of its subscribers. It goes through all of them for each chunk of the run.
+/// Progress of adding a run of messages to the queues of its subscribers. Each chunk of the run is added to all queues in
+/// turn.
 struct FanOut {
     targets: Vec<Target>,
     chunk_len: usize,
-    /// The next chunk and target.
+    /// The indexes of the next chunk and of the next target.
     chunk: usize,
     target: usize,
 }
 
-/// A will on its way into the queues.
+/// A will that is being added to the queues of its subscribers.
 struct DueWill {
     message: Message,
-    end: End,
+    end: ConnectionEnd,
     node: NodeKey,
     address: u64,
     owner: Option<OwnedProfile>,
@@ -101,81 +106,85 @@ struct DueWill {
 pub struct Sessions {
     seed: u64,
     pub(super) table: SessionTable,
-    pub(super) filters: Filters,
+    pub(super) filters: SubscriptionIndex,
     timers: BTreeSet<Timer>,
-    /// Sessions with a connection, by its node.
+    /// The sessions that have a connection, as node and slot.
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
-    /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
+    /// The number of offline sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
-    /// The sessions of buffers, which are in neither.
+    /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
     pub(super) buffers: BTreeSet<u32>,
     pub(super) work_queues: WorkQueues,
-    pub(super) wills: wills::Wills,
+    pub(super) wills: wills::ReplicatedWills,
     pub(super) delayed: delayed::DelayedCopies,
     pub(super) counters: Counters,
-    /// Messages in all queues, and their bytes.
+    /// The number of messages in all queues, and their bytes.
     pub(super) queued: u64,
     pub(super) queued_bytes: u64,
-    /// Queues with messages.
+    /// The number of queues that are not empty.
     used_queues: u64,
-    /// Bytes of an image without the queues.
+    /// The size of a snapshot of the sessions, without their queues.
     session_bytes: u64,
     /// Queues that are near their limit, and whether each refuses its publishers.
-    pub(super) crowded: BTreeMap<Owner, bool>,
-    /// The filters of those that do, each with their number.
+    pub(super) crowded: BTreeMap<QueueOwner, bool>,
+    /// The filters of the queues that refuse their publishers, each with the number of such queues.
     pub(super) refusing: BTreeMap<Arc<str>, u32>,
     /// Messages that this process has seen dropped from full queues.
     pub(super) dropped: u64,
-    /// The same by client, until the driver takes them.
+    /// The dropped messages by reason and client, until the driver takes them.
     pub(super) drops: crate::Drops,
-    /// The entry that is being applied.
-    pub(super) at: Position,
-    /// For each shard of this node.
+    /// The position of the Raft log entry that is being applied.
+    pub(super) at: EntryInfo,
+    /// The pending notices for each shard of this node.
     pub(super) notices: Vec<Vec<Notice>>,
     /// Sessions of this node's connections whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
-    /// Sessions that have lost their connection to this node. Its zones may have changed meanwhile.
+    /// Slots of sessions whose connection to this node has ended. The node's zone settings may have changed while they were
+    /// connected.
     pub(super) parted: Vec<u32>,
-    /// By the shard of this node that waits for it.
-    pub(super) flushes: BTreeMap<u16, Flush>,
-    pub(super) loans: Loans,
+    /// The flushes in progress, by the shard of this node that waits for each.
+    pub(super) flushes: BTreeMap<u16, FlushBarrier>,
+    pub(super) loans: PinnedAddresses,
     pool: BlockPool,
-    pub(super) wanted: Wanted,
-    work: Work,
-    /// Behind lost entries sessions may get other slots than their handles say. These are the new ones, by attachment.
+    pub(super) wanted: WantedEvents,
+    work: WorkSinceCheckpoint,
+    /// The new slots of sessions, by attachment number. After lost Raft log entries, sessions may get other slots than their
+    /// tokens say.
     slots_after_gap: Option<BTreeMap<u64, u32>>,
-    /// Messages that the entry has made, such as wills.
+    /// The bytes of messages that the current entry has created, such as wills.
     new_blobs: Vec<u8>,
-    /// Empty between requests.
+    /// A reusable buffer for the targets of a message. It is empty between requests.
     targets: Vec<Target>,
-    /// The steps that are left in this turn.
+    /// The number of work steps that are left in this slice.
     budget: u64,
-    /// While a proposal is interrupted: its bytes that are done, and the rest of the next request.
+    /// While a proposal is interrupted: the bytes of it that are applied. `fan_out` is the unfinished part of the next
+    /// request.
     applied_bytes: usize,
     fan_out: Option<FanOut>,
     due_wills: VecDeque<DueWill>,
-    /// The timers of sessions and of copies of wills that the entry has run.
+    /// The numbers of session timers and of will copy timers that the current entry has run.
     timers_run: (usize, usize),
 }
 
 impl Sessions {
     /// The latest version of the rules, for [`consensus::Setup::rules`].
     pub const RULES: u8 = RULES_3;
-    /// For [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one queue.
+    /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
+    /// queue.
     pub const SLICE: u64 = 8_192;
 
-    /// No sessions, on a node with so many shards. `seed` decides how client ids and filters are hashed.
+    /// Creates an empty state for a node with this many shards. `seed` is the seed for hashing client ids and filters.
     pub fn new(shards: usize, seed: u64) -> Sessions {
         Sessions {
             seed,
             table: SessionTable::new(seed),
-            filters: Filters::new(seed),
+            filters: SubscriptionIndex::new(seed),
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
             work_queues: WorkQueues::new(),
-            wills: wills::Wills::new(seed),
+            wills: wills::ReplicatedWills::new(seed),
             delayed: Default::default(),
             counters: Counters::default(),
             queued: 0,
@@ -186,15 +195,15 @@ impl Sessions {
             refusing: BTreeMap::new(),
             dropped: 0,
             drops: crate::Drops::default(),
-            at: Position::default(),
+            at: EntryInfo::default(),
             notices: (0..shards).map(|_| Vec::new()).collect(),
             backlogs: BTreeSet::new(),
             parted: Vec::new(),
             flushes: BTreeMap::new(),
-            loans: Loans::default(),
+            loans: PinnedAddresses::default(),
             pool: BlockPool::default(),
-            wanted: Wanted::default(),
-            work: Work::default(),
+            wanted: WantedEvents::default(),
+            work: WorkSinceCheckpoint::default(),
             slots_after_gap: None,
             new_blobs: Vec::new(),
             targets: Vec::new(),
@@ -219,49 +228,50 @@ impl Sessions {
         self.queued
     }
 
-    /// The number of messages for single queues that surely fit into so many bytes of memory.
-    pub(super) fn items_within(&self, bytes: u64) -> u64 {
+    /// The number of additional queue items that certainly fit into `bytes` of memory.
+    pub(super) fn items_fitting_in(&self, bytes: u64) -> u64 {
         let for_queues = (self.len() as u64).saturating_sub(self.used_queues) * QUEUE_MEMORY_BYTES;
         (bytes / (QUEUE_MEMORY_BYTES + ITEM_MEMORY_BYTES))
             .max(bytes.saturating_sub(for_queues) / ITEM_MEMORY_BYTES)
     }
 
-    pub(super) fn emptied(&self) -> Sessions {
+    pub(super) fn new_empty_like(&self) -> Sessions {
         Sessions::new(self.notices.len(), self.seed)
     }
 
-    pub(super) fn tell(&mut self, shard: u16, notice: Notice) {
+    pub(super) fn notify_shard(&mut self, shard: u16, notice: Notice) {
         if let Some(notices) = self.notices.get_mut(usize::from(shard)) {
             notices.push(notice);
         }
     }
 
-    pub(super) fn tell_all(&mut self, notice: impl Fn() -> Notice) {
+    pub(super) fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
         self.notices.iter_mut().for_each(|notices| notices.push(notice()));
     }
 
-    fn spend(&mut self, steps: u64) {
+    fn spend_budget(&mut self, steps: u64) {
         self.budget = self.budget.saturating_sub(steps);
     }
 
-    /// Applies a request, and takes its run from `others`. Returns false if the budget has ended first.
-    fn request<'a>(
+    /// Applies a request, with the similar requests that follow it in `others`. Returns false if the work budget ran out
+    /// first.
+    fn apply_request<'a>(
         &mut self,
         from: NodeKey,
         seen: u64,
         request: Request<'a>,
-        others: &mut Requests<'a>,
+        others: &mut RequestReader<'a>,
     ) -> bool {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
-                Some(extension) => self.extension(from, extension, others),
+                Some(extension) => self.apply_extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },
-            Request::Session(handle, change) => match (self.held(from, handle), change) {
-                (Some(slot), Change::Taken(id)) => {
-                    self.remove_taken(slot, once(id).chain(from_fn(|| others.take_id_like(id))))
+            Request::Session(handle, change) => match (self.attached_slot(from, handle), change) {
+                (Some(slot), SessionUpdate::Taken(id)) => {
+                    self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_id_in_run(id))))
                 }
-                (Some(slot), change) => self.change(slot, change, others.whole),
+                (Some(slot), change) => self.apply_session_update(slot, change, others.whole),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),
@@ -269,40 +279,42 @@ impl Sessions {
                 let is_absent =
                     |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
                 match (self.table.find(id).filter(is_absent), change) {
-                    (Some(slot), Change::Retained { message, options, since: u64::MAX })
+                    (Some(slot), SessionUpdate::Retained { message, options, since: u64::MAX })
                         if self.table[slot].is_buffer() =>
                     {
                         self.append_records(slot, message, options, others)
                     }
                     (Some(slot), change) => {
                         if self.at.own == Some(from) {
-                            self.report_absent(slot, &change);
+                            self.report_operator_change(slot, &change);
                         }
-                        self.change(slot, change, others.whole);
+                        self.apply_session_update(slot, change, others.whole);
                     }
                     (None, _) => {}
                 }
             }
-            Request::Prepare(terms, subscriptions) => _ = self.prepare(from, terms, subscriptions),
+            Request::Prepare(terms, subscriptions) => _ = self.prepare_adoption(from, terms, subscriptions),
             Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
             Request::Unprepare(id) => {
                 if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
-                    self.end(slot);
+                    self.end_session(slot);
                 }
             }
-            Request::Reset => return self.displace_all(from, Some(End::before(self.at.unix))),
+            Request::Reset => {
+                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
+            }
         }
         self.fan_out.is_none()
     }
 
-    /// Returns false if the budget has ended first.
-    fn displace_all(&mut self, node: NodeKey, end: Option<End>) -> bool {
+    /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
+    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
         while self.deliver_wills() {
             let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
                 return true;
             };
-            end.inspect(|end| self.table[slot].end_will(*end));
-            self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
+            end.inspect(|end| self.table[slot].set_will_end_time(*end));
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
             if !self.has_budget() {
                 break;
             }
@@ -310,7 +322,7 @@ impl Sessions {
         false
     }
 
-    /// Returns false if no timer is due, or the entry has run enough.
+    /// Runs one timer that is due. Returns false if none is due, or if the current entry has run its maximum.
     fn run_timer(&mut self) -> bool {
         let due = self.timers.first().filter(|timer| timer.at <= self.at.time && self.timers_run.0 < DUE_MAX);
         if let Some(&Timer { slot, .. }) = due {
@@ -322,8 +334,8 @@ impl Sessions {
         self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
     }
 
-    /// The slot of a connection's session, if it still has that.
-    fn held(&self, from: NodeKey, handle: Handle) -> Option<u32> {
+    /// The slot of a connection's session, if the connection is still attached to that session.
+    fn attached_slot(&self, from: NodeKey, handle: AttachmentToken) -> Option<u32> {
         let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
         let slot = moved.copied().unwrap_or(handle.slot);
         let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
@@ -331,27 +343,31 @@ impl Sessions {
             .then_some(slot)
     }
 
-    fn change(&mut self, slot: u32, change: Change<'_>, proposal: Written<'_>) {
+    fn apply_session_update(&mut self, slot: u32, change: SessionUpdate<'_>, proposal: JournaledBytes<'_>) {
         match change {
-            Change::Taken(id) => self.remove_taken(slot, once(id)),
-            Change::Received(id) => self.change_queue(slot, |editor| editor.queue.release(id)),
-            Change::Released(id) => self.table[slot].awaiting_rel.release(id),
-            Change::Subscribe(subscription) => self.subscribe(slot, subscription),
-            Change::Unsubscribe(filter) => {
+            SessionUpdate::Taken(id) => self.remove_acknowledged(slot, once(id)),
+            SessionUpdate::Received(id) => {
+                self.change_queue(slot, |editor| editor.queue.mark_pubrec_received(id))
+            }
+            SessionUpdate::Released(id) => self.table[slot].awaiting_rel.release(id),
+            SessionUpdate::Subscribe(subscription) => self.subscribe(slot, subscription),
+            SessionUpdate::Unsubscribe(filter) => {
                 let old = self.set_subscription(slot, filter, None);
                 old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
                 self.return_to_groups(slot, old.is_none().then_some(filter));
             }
-            Change::Retained { message, options, since } => {
+            SessionUpdate::Retained { message, options, since } => {
                 self.queue_retained(slot, message, proposal, options, since)
             }
-            Change::Will(will) => self.update(slot, |session| session.will = will.map(Box::new)),
-            Change::Detach { sent, expiry, will } => {
-                self.detach(slot, Parting::Disconnected, sent, |session| {
+            SessionUpdate::Will(will) => {
+                self.update_session(slot, |session| session.will = will.map(Box::new))
+            }
+            SessionUpdate::Detach { sent, expiry, will } => {
+                self.detach(slot, DetachReason::Disconnected, sent, |session| {
                     (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
                 })
             }
-            Change::End => self.end(slot),
+            SessionUpdate::End => self.end_session(slot),
         }
     }
 
@@ -359,71 +375,81 @@ impl Sessions {
         self.filters.intern(&mut new.filter);
         self.set_subscription(slot, &new.filter, Some(&new));
         self.counters.subscribed_in = self.at.index;
-        self.refill(slot);
+        self.refill_from_work_queues(slot);
     }
 
-    /// Returns the former one.
+    /// Sets or ends a subscription of a session. Returns the previous subscription.
     fn set_subscription(
         &mut self,
         slot: u32,
         filter: &str,
         new: Option<&Subscription>,
     ) -> Option<Subscription> {
-        self.unlist(slot);
+        self.remove_from_indexes(slot);
         let session = &mut self.table[slot];
-        let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::of(slot, session));
-        self.filters.change(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
-        self.list(slot);
-        self.session_bytes = self.session_bytes + new.map_or(0, bytes_of) - old.as_ref().map_or(0, bytes_of);
-        if self.crowded.get(&Owner::Session(slot)) == Some(&true) && shared(filter).is_none() {
+        let (old, by) =
+            (session.set_subscription(filter, new.cloned()), Subscriber::from_session(slot, session));
+        self.filters.update_subscription(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
+        self.add_to_indexes(slot);
+        self.session_bytes = self.session_bytes + new.map_or(0, subscription_bytes)
+            - old.as_ref().map_or(0, subscription_bytes);
+        if self.crowded.get(&QueueOwner::Session(slot)) == Some(&true)
+            && split_shared_filter(filter).is_none()
+        {
             self.count_refusing(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
         }
         old
     }
 
     pub(super) fn insert(&mut self, slot: u32, mut session: Session) {
-        let by = Subscriber::of(slot, &session);
+        let by = Subscriber::from_session(slot, &session);
         for subscription in &mut session.subscriptions {
             self.filters.intern(&mut subscription.filter);
-            self.session_bytes += bytes_of(subscription);
-            self.filters.change(None, Some((by, subscription)));
+            self.session_bytes += subscription_bytes(subscription);
+            self.filters.update_subscription(None, Some((by, subscription)));
         }
         self.table.insert(slot, session);
-        self.list(slot);
+        self.add_to_indexes(slot);
     }
 
     fn remove(&mut self, slot: u32) -> Session {
-        self.unlist(slot);
-        self.account(&Owner::Session(slot), Fill::of(&self.table[slot].queue()), Fill::default(), 0);
+        self.remove_from_indexes(slot);
+        self.account_queue_change(
+            &QueueOwner::Session(slot),
+            QueueFill::from_queue(&self.table[slot].queue()),
+            QueueFill::default(),
+            0,
+        );
         let session = self.table.remove(slot);
         for subscription in &session.subscriptions {
-            self.filters.change(Some((Subscriber::of(slot, &session), subscription)), None);
+            self.filters
+                .update_subscription(Some((Subscriber::from_session(slot, &session), subscription)), None);
         }
-        self.session_bytes -= session.subscriptions.iter().map(bytes_of).sum::<u64>();
-        self.work.freed += 2 * session.bytes();
-        self.spend(UPDATE_STEPS);
+        self.session_bytes -= session.subscriptions.iter().map(subscription_bytes).sum::<u64>();
+        self.work.freed += 2 * session.image_bytes();
+        self.spend_budget(UPDATE_STEPS);
         session
     }
 
-    /// Changes presence, rules or will of a session, and with them its timer and its routes.
-    fn update<R>(&mut self, slot: u32, change: impl FnOnce(&mut Session) -> R) -> R {
-        self.unlist(slot);
+    /// Changes the presence, rules or will of a session, and updates its timer and its routes to match.
+    fn update_session<R>(&mut self, slot: u32, change: impl FnOnce(&mut Session) -> R) -> R {
+        self.remove_from_indexes(slot);
         let session = &mut self.table[slot];
-        let was = Subscriber::of(slot, session);
+        let was = Subscriber::from_session(slot, session);
         let result = change(session);
-        let is = Subscriber::of(slot, session);
+        let is = Subscriber::from_session(slot, session);
         for subscription in &session.subscriptions {
-            self.filters.change(Some((was, subscription)), Some((is, subscription)));
+            self.filters.update_subscription(Some((was, subscription)), Some((is, subscription)));
         }
         self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
-        self.spend(UPDATE_STEPS);
-        self.list(slot);
+        self.spend_budget(UPDATE_STEPS);
+        self.add_to_indexes(slot);
         result
     }
 
-    fn list(&mut self, slot: u32) {
+    fn add_to_indexes(&mut self, slot: u32) {
         let session = &self.table[slot];
-        self.session_bytes += session.bytes();
+        self.session_bytes += session.image_bytes();
         if session.is_attached() {
             self.attached.insert((session.node, slot));
             return;
@@ -437,9 +463,9 @@ impl Sessions {
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
     }
 
-    fn unlist(&mut self, slot: u32) {
+    fn remove_from_indexes(&mut self, slot: u32) {
         let session = &self.table[slot];
-        self.session_bytes -= session.bytes();
+        self.session_bytes -= session.image_bytes();
         if session.is_attached() {
             self.attached.remove(&(session.node, slot));
             return;
@@ -456,15 +482,15 @@ impl Sessions {
     }
 }
 
-fn bytes_of(subscription: &Subscription) -> u64 {
+fn subscription_bytes(subscription: &Subscription) -> u64 {
     SUBSCRIPTION_BYTES + subscription.filter.len() as u64
 }
 
 impl Machine for Sessions {
-    type Image = Image;
-    type Loader = Loader;
+    type Image = SessionsImage;
+    type Loader = ImageLoader;
 
-    fn begin(&mut self, position: Position) {
+    fn begin(&mut self, position: EntryInfo) {
         self.at = position;
         self.slots_after_gap.take_if(|_| position.own.is_some());
         if position.rules != self.counters.rules {
@@ -472,19 +498,19 @@ impl Machine for Sessions {
         }
     }
 
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) -> bool {
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
-        let mut requests = Requests::behind(proposal, self.applied_bytes);
+        let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
         while self.deliver_wills() {
-            let Some(request) = requests.take() else {
+            let Some(request) = requests.next_request() else {
                 self.applied_bytes = 0;
                 return true;
             };
-            if !self.request(from, seen, request, &mut requests) {
+            if !self.apply_request(from, seen, request, &mut requests) {
                 return false;
             }
-            self.spend(1);
+            self.spend_budget(1);
             self.applied_bytes = requests.offset();
             if !self.has_budget() && self.applied_bytes < proposal.bytes.len() {
                 return false;
@@ -493,16 +519,16 @@ impl Machine for Sessions {
         false
     }
 
-    fn lose(&mut self, node: NodeKey, settled: Option<u64>, position: Position) -> bool {
+    fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
         self.at = position;
-        let end = settled.map(|unix| End::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
-        let is_done = self.displace_all(node, end);
+        let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
+        let is_done = self.detach_all_of_node(node, end);
         if is_done {
-            self.orphan_wills(node, end);
+            self.start_wills_of_lost_node(node, end);
             if self.has_rules_3() {
                 self.delayed.lost.entry(node).or_insert(position.unix);
             }
-            self.delayed.lose(node, position.unix);
+            self.delayed.mark_node_lost(node, position.unix);
         }
         is_done
     }
@@ -515,7 +541,7 @@ impl Machine for Sessions {
         self.budget > 0
     }
 
-    fn finish(&mut self, position: Position) -> bool {
+    fn finish(&mut self, position: EntryInfo) -> bool {
         self.at = position;
         while self.deliver_wills() {
             if !self.run_timer() {
@@ -541,10 +567,11 @@ impl Machine for Sessions {
         self.counters.rules
     }
 
-    /// The two sides use different packet identifiers, so that a client which changes sides takes no new message for a repetition.
-    fn fork(&mut self, is_first: bool) {
+    /// The two sides of a fork use different packet identifiers, so a client that changes sides takes no new message for a
+    /// duplicate.
+    fn begin_fork(&mut self, is_first: bool) {
         self.counters.forked_until = u64::MAX;
-        // With exact thirds, a side that forks twice would meet the other one.
+        // With steps of exactly a third, a side that forks twice would reach the packet identifiers of the other side.
         let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
             let session = &mut self.table[slot];
@@ -571,48 +598,48 @@ impl Machine for Sessions {
         self.attached.range((node, 0)..=(node, u32::MAX)).next().is_some()
     }
 
-    fn take_work(&mut self) -> Work {
+    fn take_work(&mut self) -> WorkSinceCheckpoint {
         std::mem::take(&mut self.work)
     }
 
-    fn size(&self) -> Size {
+    fn size(&self) -> StateSize {
         let backlog = self.queued * ITEM_BYTES;
         let image = self.session_bytes + self.wills.bytes + backlog;
         let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
-        self.delayed.add_to(Size { image, blobs: self.queued_bytes, backlog, memory })
+        self.delayed.add_to_size(StateSize { image, blobs: self.queued_bytes, backlog, memory })
     }
 
-    fn locate(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {
+    fn locate_blobs(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {
         self.find_blobs(hint, sums)
     }
 
-    fn first_lent(&self) -> Option<u64> {
-        self.loans.first()
+    fn lowest_loadable_address(&self) -> Option<u64> {
+        self.loans.lowest_address()
     }
 
-    fn image(&self) -> Image {
-        Image::new(self)
+    fn image(&self) -> SessionsImage {
+        SessionsImage::new(self)
     }
 
-    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = Draft> + Send> {
-        Box::new(format_1::Drafts::new(self))
+    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = PendingPiece> + Send> {
+        Box::new(format_1::Format1Pieces::new(self))
     }
 
-    fn loader(&self) -> Loader {
-        Loader::new(self.emptied())
+    fn loader(&self) -> ImageLoader {
+        ImageLoader::new(self.new_empty_like())
     }
 
-    fn load(loader: &mut Loader, piece: &[u8], moves: &Moves) -> bool {
+    fn load(loader: &mut ImageLoader, piece: &[u8], moves: &AddressMap) -> bool {
         loader.load(piece, moves).is_some()
     }
 
-    fn load_format_1(loader: &mut Loader, piece: Written<'_>) -> bool {
+    fn load_format_1(loader: &mut ImageLoader, piece: JournaledBytes<'_>) -> bool {
         loader.load_format_1(piece).is_some()
     }
 
-    fn install(&mut self, Loader { mut sessions, .. }: Loader) {
+    fn install(&mut self, ImageLoader { mut sessions, .. }: ImageLoader) {
         for filter in std::mem::take(&mut self.refusing).into_keys() {
-            self.tell_all(|| Notice::Refusing(filter.clone(), false));
+            self.notify_all_shards(|| Notice::Refusing(filter.clone(), false));
         }
         self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
         *self = Sessions {

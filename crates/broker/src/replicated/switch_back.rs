@@ -10,68 +10,70 @@ use crate::mailbox::QueuedMessage;
 
 #[derive(Default)]
 pub(crate) struct SwitchBack {
-    /// See [`super::notice::Notice::Unwanted`].
+    /// True if sessions have to move back into memory, see [`super::notice::Notice::Unwanted`].
     pub is_wanted: bool,
     pub round: u64,
-    pub step: Step,
+    pub step: SwitchBackStep,
     /// The end of the present step, or its time limit.
     pub due_at: Now,
     /// The clients of this round, and the slot at which the search for the next ones begins.
     pub slots: Vec<u32>,
     pub next_slot: u32,
-    /// Of the live copies that they hold.
+    /// Total bytes of the messages that these clients have got directly from publishers and hold back during the switch.
     pub held_bytes: usize,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Step {
+pub(crate) enum SwitchBackStep {
     #[default]
     Idle,
-    /// Earlier live copies are still arriving.
+    /// Earlier messages that bypass the Raft log are still arriving.
     Recording,
-    /// They have reached this node.
+    /// All earlier messages that bypass the Raft log have reached this node.
     Recorded,
     Flushing,
-    /// From here on only the live copies count.
+    /// From this step on, only the messages that come directly from publishers are delivered.
     Draining,
     Drained,
 }
 
-/// A shard waits until all shards of the cluster have made a request behind an entry. Only its replica knows of that.
-pub(super) struct Flush {
+/// A barrier: a shard waits until all shards of the cluster have made a request after a Raft log entry. Only its own replica
+/// tracks this.
+pub(super) struct FlushBarrier {
     pub round: u64,
     pub index: u64,
-    /// The shards of each node that have not made one yet.
+    /// The shards of each node that have not confirmed the flush yet.
     pub awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
 }
 
 /// A session that is in memory, and still in the Raft log: see [`super::request::Extension::Release`].
-pub(crate) struct Switched {
+pub(crate) struct SwitchedSession {
     pub id: Arc<str>,
     pub attachment: u64,
     pub received: u64,
 }
 
-/// The messages of plain subscriptions that one client has got on both ways.
+/// The messages of non-shared subscriptions that a client has got both through the Raft log and directly from the
+/// publishers.
 #[derive(Default)]
-pub(crate) struct Overlap {
-    /// The number of messages from the Raft log, by their checksums.
+pub(crate) struct DualDeliveryTracker {
+    /// The number of times that each message has come from the Raft log, by its checksum.
     logged: BTreeMap<u64, u32>,
     live: Vec<QueuedMessage>,
-    /// A live copy had no capacity.
+    /// True if a message that came directly from its publisher could not be kept for lack of capacity.
     pub is_incomplete: bool,
 }
 
-impl Overlap {
-    pub fn add_logged(&mut self, blob: Blob) {
+impl DualDeliveryTracker {
+    pub fn add_from_raft_log(&mut self, blob: Blob) {
         *self.logged.entry(blob.sum).or_default() += 1;
     }
 
-    pub fn add_live(&mut self, queued: QueuedMessage) {
+    pub fn add_direct(&mut self, queued: QueuedMessage) {
         self.live.push(queued);
     }
 
-    /// The live copies of the messages that the Raft log has not delivered, in their order.
+    /// Returns the directly received messages that the Raft log has not delivered, in their order.
     pub fn into_missing(mut self) -> impl Iterator<Item = QueuedMessage> {
         self.live.into_iter().filter(move |queued| {
             let count = self.logged.get_mut(&Blob::new(0, queued.message.as_bytes()).sum);

@@ -8,63 +8,65 @@ use mqtt::{Epoch, MessageRef, Now};
 
 use crate::will::client_hash;
 
-/// Milliseconds after which every node has applied a request, unless it is in trouble.
+/// Milliseconds within which every healthy node has applied a request.
 pub(crate) const LAG_MS: u64 = 3_000;
 
-/// The messages of one publisher.
+/// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.
 #[derive(Debug, Default)]
-pub(crate) struct Trail {
-    /// A Bloom filter of their topics.
+pub(crate) struct RecentPublishes {
+    /// A Bloom filter of the topics of the recent messages.
     topics: u64,
-    /// The batch of the last message, and the times of the last ones with QoS 1 or 2 and with QoS 0.
+    /// The batch of the last message. The next fields are the times of the last message with QoS 1 or 2, and with QoS 0.
     pub batch: u64,
     acknowledged_at: u64,
     ordered_at: u64,
-    /// The last message has ended the trail. The next one has to wait until all nodes have applied it.
+    /// True if the last message ended the ordering through the Raft log. The next message must wait until all nodes have
+    /// applied it.
     pub has_ended: bool,
     pub is_last_ordered: bool,
 }
 
-/// The state of the Raft log at the next message.
+/// The state of the Raft log when the publisher's next message arrives.
 #[derive(Clone, Copy)]
-pub(crate) struct Log {
-    /// It has confirmed [`Trail::batch`].
+pub(crate) struct RaftLogProgress {
+    /// True if the Raft log has committed [`RecentPublishes::batch`].
     pub has_trail: bool,
     pub is_ready: bool,
     pub next_batch: u64,
 }
 
-impl Trail {
-    /// The trail of a connection whose predecessor has just left a will.
-    pub fn of_will(batch: u64, epoch: Epoch) -> Trail {
-        Trail { topics: u64::MAX, batch, acknowledged_at: epoch.0, ..Trail::default() }
+impl RecentPublishes {
+    /// The state for a connection whose previous connection has just left a will, which no message may overtake.
+    pub fn after_will(batch: u64, epoch: Epoch) -> RecentPublishes {
+        RecentPublishes { topics: u64::MAX, batch, acknowledged_at: epoch.0, ..RecentPublishes::default() }
     }
 
     #[inline]
-    pub fn note(&mut self, message: &MessageRef<'_>, batch: u64) {
+    pub fn record_message(&mut self, message: &MessageRef<'_>, batch: u64) {
         if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= 10 * LAG_MS {
             self.topics = 0;
         }
         (self.topics, self.batch, self.acknowledged_at) =
-            (self.topics | bits(message.topic), batch, message.created.0);
+            (self.topics | topic_bloom_bits(message.topic), batch, message.created.0);
     }
 
-    /// Its messages were refused, and enter the Raft log no more.
-    pub fn forget(&mut self) {
-        *self = Trail::default();
+    /// Clears the state, because the publisher's messages were refused and will not enter the Raft log.
+    pub fn clear(&mut self) {
+        *self = RecentPublishes::default();
     }
 
     #[inline]
-    pub fn may_have(&self, topic: &str) -> bool {
-        self.topics != 0 && bits(topic) & !self.topics == 0
+    pub fn may_have_topic(&self, topic: &str) -> bool {
+        self.topics != 0 && topic_bloom_bits(topic) & !self.topics == 0
     }
 
-    /// Returns true if a message of QoS 0 could overtake. Such messages prolong the trail, so a steady stream has to be ended.
-    pub fn follows(&mut self, epoch: Epoch, log: Log) -> bool {
+    /// True if a QoS 0 message could overtake, and must go through the Raft log. Each one prolongs that state, so a steady
+    /// stream is cut off.
+    pub fn must_order_qos0(&mut self, epoch: Epoch, log: RaftLogProgress) -> bool {
         let is_recent = |at: u64| epoch.0.abs_diff(at) < LAG_MS;
         let follows = !log.has_trail || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
         if !follows || (!is_recent(self.acknowledged_at) && log.is_ready) {
-            *self = Trail { has_ended: follows, ..Trail::default() };
+            *self = RecentPublishes { has_ended: follows, ..RecentPublishes::default() };
         } else {
             (self.batch, self.ordered_at) = (log.next_batch, epoch.0);
         }
@@ -72,7 +74,7 @@ impl Trail {
     }
 }
 
-fn bits(topic: &str) -> u64 {
+fn topic_bloom_bits(topic: &str) -> u64 {
     let hash = FixedState::with_seed(0).hash_one(topic);
     1 << (hash % 64) | 1 << (hash >> 58)
 }
@@ -80,7 +82,7 @@ fn bits(topic: &str) -> u64 {
 /// The clients whose wills the Raft log has published within [`LAG_MS`], and some earlier ones.
 #[derive(Default)]
 pub(crate) struct PublishedWills {
-    /// The hashes of their ids, in this period and in the last one.
+    /// The hashes of the client ids, in the current period and in the previous period.
     periods: [BTreeSet<u64>; 2],
     period: u64,
 }

@@ -1,14 +1,14 @@
 //! The QoS 2 messages that a client has published and not released yet.
 //!
-//! A node that goes on alone cannot tell whether the other one is dead. If it lives, the client may release a packet identifier there and
-//! use it for a new message. So the identifier becomes *doubtful*: it hides only a message with the DUP flag and the same fingerprint
-//! (ADR 0064).
+//! A node that continues alone cannot tell whether the other node is dead. If that node is alive, the client may release a
+//! packet identifier there and reuse it for a new message. So the identifier becomes *doubtful*: only a message with the DUP
+//! flag and the same fingerprint counts as a duplicate (ADR 0064).
 
 use consensus::Blob;
-use mqtt::session::Published;
+use mqtt::session::AcceptedPublish;
 use serde::{Deserialize, Serialize};
 
-use super::lazy::List;
+use super::lazy::ShrinkableList;
 
 /// Identifies a PUBLISH of one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,24 +19,25 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    pub fn new(id: u16, published: &Published<'_>) -> Fingerprint {
+    pub fn new(id: u16, published: &AcceptedPublish<'_>) -> Fingerprint {
         let [topic, payload] = [published.topic.as_bytes(), published.payload].map(|it| Blob::new(0, it).sum);
         Fingerprint { id, sum: ((topic >> 32) ^ payload) as u32 }
     }
 }
 
-/// It has the encoding of its identifiers. An image has the fingerprints in records of their own.
+/// A client's QoS 2 messages that await PUBREL. Only the identifiers are serialized; snapshots store the fingerprints
+/// separately.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Unreleased {
-    /// Any message with one of these identifiers is a repetition.
+pub(super) struct AwaitingRel {
+    /// Any message with one of these packet identifiers is a duplicate.
     pub ids: Vec<u16>,
-    /// Only with rules 3. A fingerprint whose identifier is not among `ids` is doubtful.
+    /// Used from version 3 of the rules on. A fingerprint whose identifier is not in `ids` is doubtful.
     #[serde(skip)]
     pub fingerprints: Vec<Fingerprint>,
 }
 
-impl Unreleased {
+impl AwaitingRel {
     pub fn insert(&mut self, id: u16) {
         if !self.ids.contains(&id) {
             self.release(id);
@@ -44,7 +45,7 @@ impl Unreleased {
         }
     }
 
-    /// Has no effect if the message was withdrawn.
+    /// Stores the fingerprint of a message. This has no effect if the message was withdrawn.
     pub fn set_fingerprint(&mut self, new: Fingerprint) {
         if self.ids.contains(&new.id) {
             self.fingerprints.retain(|old| old.id != new.id);
@@ -57,13 +58,13 @@ impl Unreleased {
         self.fingerprints.retain(|other| other.id != id);
     }
 
-    pub fn doubtful(&self) -> Box<[Fingerprint]> {
+    pub fn doubtful_fingerprints(&self) -> Box<[Fingerprint]> {
         self.fingerprints.iter().filter(|it| !self.ids.contains(&it.id)).copied().collect()
     }
 }
 
-impl List for Unreleased {
-    const EMPTY: &'static Self = &Unreleased { ids: Vec::new(), fingerprints: Vec::new() };
+impl ShrinkableList for AwaitingRel {
+    const EMPTY: &'static Self = &AwaitingRel { ids: Vec::new(), fingerprints: Vec::new() };
 
     fn shrink(&mut self) -> bool {
         self.ids.shrink() | self.fingerprints.shrink()

@@ -1,4 +1,4 @@
-//! The steps of a shard that wait until a batch of its outbox is on a quorum of disks.
+//! Actions of a shard that wait until a batch of its requests is committed on a quorum of disks.
 
 use std::sync::Arc;
 
@@ -9,26 +9,26 @@ use mqtt::session::AckTicket;
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
 
-/// Something that a connection waits for.
-pub(crate) struct Wait {
+/// An action for a connection that waits until a batch is committed to the Raft log.
+pub(crate) struct CommitWait {
     pub batch: u64,
     pub slot: u32,
-    /// Of the connection, or of the [`super::request::Address`] before it is accepted.
+    /// The serial number of the connection, or of its [`super::request::ConnAddress`] before the connection is accepted.
     pub serial: u64,
     pub since: Now,
     pub until: Now,
-    /// [`super::patience::Patience`] may let it last longer.
+    /// True if [`super::patience::QuorumWaitPolicy`] may extend the deadline.
     pub is_patient: bool,
-    pub then: Then,
+    pub then: AfterCommit,
 }
 
-pub(crate) enum Then {
-    /// Release the hold on the ticket of a PUBLISH.
+pub(crate) enum AfterCommit {
+    /// End the wait for the Raft log on the acknowledgement ticket of a PUBLISH.
     Publish {
         ack: AckTicket,
         ticket: Ticket,
     },
-    /// Take a PUBREC or a PUBREL.
+    /// Process a PUBREC or a PUBREL.
     Ack {
         kind: AckKind,
         id: u16,
@@ -41,33 +41,39 @@ pub(crate) enum Then {
         id: u16,
         codes: Vec<u8>,
     },
-    /// Go on with retained messages.
+    /// Continue to deliver retained messages.
     Retained,
-    /// The answer must have come.
+    /// Check that the answer to an attach request has arrived.
     Attach,
-    /// Release the client id of a session that was given back.
+    /// Release the claim of a client id whose session was handed back to the Raft log.
     Release(Arc<str>),
-    /// The same after a will, when all nodes have applied it.
+    /// Release the claim of a client id that has left a will, once all nodes have applied that will.
     ReleaseApplied(Arc<str>),
     /// Read from the connection with this serial number again, when all nodes have applied the batch.
     Read(u64),
-    /// Go on with the move of a session into the Raft log.
+    /// Continue to move a session into the Raft log.
     Adopt,
 }
 
-impl Then {
-    /// True if it waits for all nodes.
-    pub fn is_routed(&self) -> bool {
-        matches!(self, Then::Suback { .. } | Then::Adopt | Then::ReleaseApplied(_) | Then::Read(_))
+impl AfterCommit {
+    /// True if the action waits until all nodes have applied the batch, and not only for the commit.
+    pub fn waits_for_all_nodes(&self) -> bool {
+        matches!(
+            self,
+            AfterCommit::Suback { .. }
+                | AfterCommit::Adopt
+                | AfterCommit::ReleaseApplied(_)
+                | AfterCommit::Read(_)
+        )
     }
 }
 
-/// A client id that stays claimed for an unconfirmed batch.
+/// A client id that stays claimed until a batch is committed.
 #[derive(Default)]
-pub(crate) struct Release {
-    /// Of the wait.
+pub(crate) struct PendingClaimRelease {
+    /// The serial number of the [`CommitWait`] that releases the claim.
     pub serial: u64,
-    /// The batch leaves a session or a will in the Raft log, which the next connection has to find.
+    /// True if the batch leaves a session or a will in the Raft log, which the next connection has to find.
     pub asks_log: bool,
     /// The nodes that have asked for the client id.
     pub requests: Vec<SessionRequest>,
@@ -75,9 +81,9 @@ pub(crate) struct Release {
 
 /// The PINGREQ packets of a gateway's client that wait for its next message.
 #[derive(Clone, Copy)]
-pub(crate) struct Pings {
+pub(crate) struct DeferredPings {
     pub slot: u32,
-    /// The last batch before the latest of them.
+    /// The number of the last batch before the latest PINGREQ.
     pub batch: u64,
     pub until: Now,
     pub count: usize,

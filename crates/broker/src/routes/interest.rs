@@ -1,6 +1,6 @@
-//! The destinations that want a topic; for shared groups also the number of members at each destination. One thread writes the table, in two
-//! copies that swap, and all shards of the node read it. It includes all shards of the node and all peers; a reader ignores its
-//! own destination.
+//! The table of the destinations that want a topic; for shared groups it also has the number of members at each destination.
+//! One thread writes it, with double buffering, and all shards of the node read it. It includes all shards of the node and
+//! all peers; a reader ignores its own destination.
 
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 
 use super::set::Member;
 use super::table::{FilterId, Table};
-use super::{Destination, shared};
+use super::{Destination, split_shared_filter};
 use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 
@@ -25,37 +25,37 @@ pub enum Change {
     /// The destination has this many members of a group. `key` is `$share/<group>/<filter>` or `$queue/<filter>`. A count without
     /// members removes the entry.
     Members { destination: Destination, key: Arc<str>, count: GroupCount },
-    /// Whether persistent sessions of the destination have subscribed this filter, plain or shared, with QoS 1 or 2. Comes after the
-    /// entry itself.
+    /// Says whether persistent sessions of the destination subscribe to this filter, plain or shared, with QoS 1 or 2. This
+    /// change comes after the entry itself was added.
     Persistent { destination: Destination, key: Arc<str>, on: bool },
-    /// The destination does not serve: its entries are kept but do not match.
+    /// The destination does not serve clients. Its entries are kept, but match no topic.
     Mask { destination: Destination },
-    /// The destination is out of reach and may still run. Its entries do not match, except [`Change::Persistent`] ones, which match as
-    /// absent.
+    /// The destination is unreachable and may still run. Only its [`Change::Persistent`] entries still match, and are marked
+    /// as absent.
     OutOfReach { destination: Destination },
-    /// None of the persistent sessions with this plain or shared filter needs messages at the destination out of reach any more. The entry
-    /// does not match until the destination is back.
+    /// No persistent session on the unreachable destination needs messages for this plain or shared filter any more. The
+    /// entry does not match until the destination is back.
     Abandon { destination: Destination, key: Arc<str> },
     /// The destination can be reached again.
     Unmask { destination: Destination },
     /// The destination has left the cluster: its entries are removed. This takes a walk through the whole table.
     Forget { destination: Destination },
-    /// The key of the destination's node, which is the same on all nodes, so that all order the members of a group alike. Without it
-    /// the number of the destination is used.
+    /// Sets the key of the destination's node. The key is the same on all nodes, so that all sort the members of a group
+    /// alike. Without a key, the number of the destination is used.
     NodeKey { destination: Destination, key: u64 },
 }
 
 /// Members of a shared group at one destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupCount {
-    /// All of them.
+    /// The number of all members, connected or not.
     pub members: u32,
-    /// Members that are preferred: the connected ones with `broker.shared_dispatch_ack_enabled`, else all.
+    /// The number of preferred members: the connected members with `broker.shared_dispatch_ack_enabled`, otherwise all.
     pub online: u32,
 }
 
 impl GroupCount {
-    /// The value in an owned table, in eight bytes.
+    /// Encodes the counts in eight bytes, as the value in the table of routes that peers replicate.
     pub fn to_bytes(self) -> [u8; 8] {
         let (m, o) = (self.members.to_be_bytes(), self.online.to_be_bytes());
         [m[0], m[1], m[2], m[3], o[0], o[1], o[2], o[3]]
@@ -73,58 +73,58 @@ impl GroupCount {
 
 /// The subscribers of one filter at one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct DestinationInterest {
     pub destination: Destination,
-    /// The number of the group, see [`Interest::group`]; `None` for plain subscribers.
+    /// The id of the shared group, see [`Interest::group_name`]; `None` for non-shared subscribers.
     pub group: Option<NonZeroU32>,
-    /// The members of the group there.
+    /// The number of group members at this destination.
     pub count: GroupCount,
-    /// The destination is out of reach, and has persistent sessions for which acknowledged messages wait.
+    /// True if the destination is unreachable, and has persistent sessions for which QoS 1 and 2 messages are buffered.
     pub is_absent: bool,
 }
 
 /// An entry of a filter: a destination with plain subscribers, or a group with members at any destinations.
 #[derive(Clone, Copy, Debug)]
-enum Entry {
+enum InterestEntry {
     Destination {
         destination: Destination,
         /// See [`Change::Persistent`].
         is_persistent: bool,
-        /// The number of the absence in which the entry was abandoned; 0: none.
+        /// The number of the destination's outage during which the entry was abandoned; 0 if it never was.
         abandoned_in: u32,
     },
     Group(NonZeroU32),
 }
 
-impl Member for Entry {
+impl Member for InterestEntry {
     fn key(&self) -> u64 {
         match self {
-            Entry::Destination { destination, .. } => key_of(*destination),
-            Entry::Group(number) => u64::from(number.get()) << 16,
+            InterestEntry::Destination { destination, .. } => destination_key(*destination),
+            InterestEntry::Group(number) => u64::from(number.get()) << 16,
         }
     }
 }
 
 /// The key of a destination with plain subscribers.
-fn key_of(destination: Destination) -> u64 {
+fn destination_key(destination: Destination) -> u64 {
     u64::from(destination.0)
 }
 
 /// The destinations that want each filter.
 pub struct Interest {
-    table: Table<Entry>,
+    table: Table<InterestEntry>,
     groups: Groups,
     masked: Vec<Destination>,
-    /// The masked destinations that may still run, each with the number of its absence.
+    /// The unreachable destinations that may still run, each with the sequence number of its outage.
     out_of_reach: Vec<(Destination, u32)>,
-    /// The number of the latest absence.
+    /// The sequence number of the latest outage of any destination.
     absences: u32,
     node_keys: Vec<(Destination, u64)>,
     version: u64,
 }
 
 impl Interest {
-    /// An empty table. Both copies need the same seed.
+    /// Creates an empty table. Both copies of the double buffer need the same seed.
     pub fn new(seed: u64) -> Interest {
         let groups = Groups {
             hasher: FixedState::with_seed(seed),
@@ -143,26 +143,29 @@ impl Interest {
         }
     }
 
-    /// Makes one change.
+    /// Applies one change to the table.
     pub fn apply(&mut self, change: &Change) {
         self.version += 1;
         match change {
             Change::Add { destination, filter } => {
-                let entry =
-                    Entry::Destination { destination: *destination, is_persistent: false, abandoned_in: 0 };
+                let entry = InterestEntry::Destination {
+                    destination: *destination,
+                    is_persistent: false,
+                    abandoned_in: 0,
+                };
                 self.table.insert(Arc::clone(filter), entry);
             }
             Change::Remove { destination, filter } => {
                 if let Some(id) = self.table.find(filter) {
-                    self.table.remove(id, key_of(*destination));
+                    self.table.remove(id, destination_key(*destination));
                 }
             }
             Change::Persistent { destination, key, on } => {
-                self.update(*destination, key, |is_persistent, _| *is_persistent = *on)
+                self.update_entry_flags(*destination, key, |is_persistent, _| *is_persistent = *on)
             }
             Change::Abandon { destination, key } => {
-                if let Some(absence) = self.absence_of(*destination) {
-                    self.update(*destination, key, |_, abandoned_in| *abandoned_in = absence);
+                if let Some(absence) = self.outage_number(*destination) {
+                    self.update_entry_flags(*destination, key, |_, abandoned_in| *abandoned_in = absence);
                 }
             }
             Change::Members { destination, key, count } => self.set_members(*destination, key, *count),
@@ -182,7 +185,7 @@ impl Interest {
                     self.masked.remove(at);
                 }
             }
-            Change::Forget { destination } => self.forget(*destination),
+            Change::Forget { destination } => self.remove_destination(*destination),
             Change::NodeKey { destination, key } => {
                 match self.node_keys.binary_search_by_key(destination, |k| k.0) {
                     Ok(at) => self.node_keys[at].1 = *key,
@@ -192,28 +195,32 @@ impl Interest {
         }
     }
 
-    /// Calls `sink` for each filter that matches the topic and each destination that entries it, absent destinations included. The destinations of
-    /// one group come one after the other.
-    pub fn matches(&self, topic: &str, mut sink: impl FnMut(&str, &Share)) {
+    /// Calls `sink` for each filter that matches the topic and each destination that wants that filter, including absent
+    /// destinations. The destinations of one shared group are reported consecutively.
+    pub fn matches(&self, topic: &str, mut sink: impl FnMut(&str, &DestinationInterest)) {
         self.table.matches(topic, |id, entries| {
             let filter = self.table.filter(id);
-            entries.iter().flat_map(|entry| self.shares(*entry)).for_each(|share| sink(filter, &share));
+            entries
+                .iter()
+                .flat_map(|entry| self.entry_destinations(*entry))
+                .for_each(|share| sink(filter, &share));
         });
     }
 
     /// The members of a group at each destination.
-    pub fn of_group(&self, name: &str, filter: &str) -> impl Iterator<Item = Share> {
+    pub fn group_destinations(&self, name: &str, filter: &str) -> impl Iterator<Item = DestinationInterest> {
         let number = self.table.find(filter).and_then(|id| self.groups.find(name, id));
-        number.into_iter().flat_map(|number| self.shares(Entry::Group(number)))
+        number.into_iter().flat_map(|number| self.entry_destinations(InterestEntry::Group(number)))
     }
 
-    fn shares(&self, entry: Entry) -> impl Iterator<Item = Share> {
-        let share = |destination, group, count| Share { destination, group, count, is_absent: false };
+    fn entry_destinations(&self, entry: InterestEntry) -> impl Iterator<Item = DestinationInterest> {
+        let share =
+            |destination, group, count| DestinationInterest { destination, group, count, is_absent: false };
         let (plain, number) = match entry {
-            Entry::Destination { destination, is_persistent, abandoned_in } => {
+            InterestEntry::Destination { destination, is_persistent, abandoned_in } => {
                 (Some((share(destination, None, GroupCount::default()), is_persistent, abandoned_in)), None)
             }
-            Entry::Group(number) => (None, Some(number)),
+            InterestEntry::Group(number) => (None, Some(number)),
         };
         let destinations =
             number.and_then(|number| self.groups.get(number)).map_or(&[][..], |group| &group.destinations);
@@ -225,17 +232,17 @@ impl Interest {
                 return Some(share);
             }
             let is_absent =
-                is_persistent && self.absence_of(share.destination).is_some_and(|n| n != abandoned_in);
-            is_absent.then_some(Share { is_absent, ..share })
+                is_persistent && self.outage_number(share.destination).is_some_and(|n| n != abandoned_in);
+            is_absent.then_some(DestinationInterest { is_absent, ..share })
         })
     }
 
-    fn absence_of(&self, destination: Destination) -> Option<u32> {
+    fn outage_number(&self, destination: Destination) -> Option<u32> {
         self.out_of_reach.iter().find(|(p, _)| *p == destination).map(|(_, absence)| *absence)
     }
 
     /// The name of a group.
-    pub fn group(&self, number: NonZeroU32) -> &str {
+    pub fn group_name(&self, number: NonZeroU32) -> &str {
         self.groups.get(number).map_or("", |group| &group.name)
     }
 
@@ -246,7 +253,7 @@ impl Interest {
     }
 
     /// The destination whose node has this key.
-    pub fn node_with(&self, key: u64) -> Option<Destination> {
+    pub fn find_by_node_key(&self, key: u64) -> Option<Destination> {
         self.node_keys.iter().find(|(_, known)| *known == key).map(|(destination, _)| *destination)
     }
 
@@ -254,9 +261,9 @@ impl Interest {
         self.node_keys.iter().any(|(destination, _)| !self.is_masked(*destination))
     }
 
-    /// True if a destination is out of reach that may still run.
+    /// True if a destination that may still run is unreachable.
     #[inline]
-    pub fn is_cut(&self) -> bool {
+    pub fn has_unreachable_peer(&self) -> bool {
         !self.out_of_reach.is_empty()
     }
 
@@ -265,17 +272,18 @@ impl Interest {
         !self.masked.is_empty() && self.masked.binary_search(&destination).is_ok()
     }
 
-    /// All entries of reachable destinations, in an order that depends on the history.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Share)> {
+    /// Iterates over all entries of reachable destinations, in an order that depends on earlier changes.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, DestinationInterest)> {
         let all = self
             .table
             .iter()
             .flat_map(|(_, filter, entries)| entries.iter().map(move |entry| (filter, entry)));
-        let all = all.flat_map(|(filter, entry)| self.shares(*entry).map(move |share| (filter, share)));
+        let all =
+            all.flat_map(|(filter, entry)| self.entry_destinations(*entry).map(move |share| (filter, share)));
         all.filter(|(_, share)| !share.is_absent)
     }
 
-    /// The number of entries, masked ones included.
+    /// The number of entries, including the entries of unavailable destinations.
     pub fn len(&self) -> usize {
         self.table.members_len() - self.groups.groups.len() + self.groups.destinations
     }
@@ -285,30 +293,36 @@ impl Interest {
         self.table.is_empty()
     }
 
-    /// Changes with every change of the table.
+    /// A counter that increases with every change of the table.
     pub fn version(&self) -> u64 {
         self.version
     }
 
     fn set_members(&mut self, destination: Destination, key: &str, count: GroupCount) {
-        let Some((name, filter)) = shared(key) else { return };
+        let Some((name, filter)) = split_shared_filter(key) else { return };
         let known = self.table.find(filter).and_then(|id| self.groups.find(name, id));
         match known {
-            Some(number) if count.members == 0 => self.leave(number, destination),
-            Some(number) => self.groups.set(number, destination, count),
+            Some(number) if count.members == 0 => self.remove_group_destination(number, destination),
+            Some(number) => self.groups.set_member_count(number, destination, count),
             None if count.members == 0 => {}
             None => {
-                let number = self.groups.next();
-                let filter = self.table.insert(filter, Entry::Group(number)).id;
+                let number = self.groups.next_number();
+                let filter = self.table.insert(filter, InterestEntry::Group(number)).id;
                 self.groups.insert(name, filter);
-                self.groups.set(number, destination, count);
+                self.groups.set_member_count(number, destination, count);
             }
         }
     }
 
-    /// Changes whether the entry of a plain or shared filter is persistent, and the absence in which it was abandoned.
-    fn update(&mut self, destination: Destination, key: &str, change: impl FnOnce(&mut bool, &mut u32)) {
-        let (name, filter) = shared(key).map_or((None, key), |(name, filter)| (Some(name), filter));
+    /// Updates an entry's flag for persistent subscribers, and the number of the outage in which the entry was abandoned.
+    fn update_entry_flags(
+        &mut self,
+        destination: Destination,
+        key: &str,
+        change: impl FnOnce(&mut bool, &mut u32),
+    ) {
+        let (name, filter) =
+            split_shared_filter(key).map_or((None, key), |(name, filter)| (Some(name), filter));
         let Some(id) = self.table.find(filter) else { return };
         if let Some(name) = name {
             let group = self.groups.find(name, id).and_then(|number| self.groups.get_mut(number));
@@ -317,29 +331,30 @@ impl Interest {
             {
                 change(&mut at.is_persistent, &mut at.abandoned_in);
             }
-        } else if let Some(&Entry::Destination { mut is_persistent, mut abandoned_in, .. }) =
-            self.table.member(id, key_of(destination))
+        } else if let Some(&InterestEntry::Destination { mut is_persistent, mut abandoned_in, .. }) =
+            self.table.member(id, destination_key(destination))
         {
             change(&mut is_persistent, &mut abandoned_in);
-            self.table.insert(filter, Entry::Destination { destination, is_persistent, abandoned_in });
+            self.table
+                .insert(filter, InterestEntry::Destination { destination, is_persistent, abandoned_in });
         }
     }
 
     /// Removes the members of a group at one destination.
-    fn leave(&mut self, number: NonZeroU32, destination: Destination) {
-        if let Some(filter) = self.groups.leave(number, destination) {
-            self.table.remove(filter, Entry::Group(number).key());
+    fn remove_group_destination(&mut self, number: NonZeroU32, destination: Destination) {
+        if let Some(filter) = self.groups.remove_destination(number, destination) {
+            self.table.remove(filter, InterestEntry::Group(number).key());
         }
     }
 
-    fn forget(&mut self, destination: Destination) {
-        let gone = key_of(destination);
+    fn remove_destination(&mut self, destination: Destination) {
+        let gone = destination_key(destination);
         let all = self.table.iter().filter(|(_, _, entries)| entries.iter().any(|entry| entry.key() == gone));
         for id in all.map(|(id, ..)| id).collect::<Vec<_>>() {
             self.table.remove(id, gone);
         }
         for number in self.groups.numbers() {
-            self.leave(number, destination);
+            self.remove_group_destination(number, destination);
         }
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|(p, _)| *p != destination);
@@ -347,8 +362,8 @@ impl Interest {
     }
 }
 
-/// The groups that have members, numbered from 1. A client may join any number of groups with the same filter, so they are not
-/// searched one by one.
+/// The shared groups that have members, numbered from 1. They are indexed by a hash table, as a client may join any number
+/// of groups with the same filter.
 struct Groups {
     hasher: FixedState,
     groups: Slots<Group, 128>,
@@ -357,23 +372,23 @@ struct Groups {
     destinations: usize,
 }
 
-fn numbered(at: usize) -> NonZeroU32 {
+fn group_number(at: usize) -> NonZeroU32 {
     NonZeroU32::MIN.saturating_add(at as u32)
 }
 
 struct Group {
     name: Box<str>,
     filter: FilterId,
-    destinations: Vec<MembersAt>,
+    destinations: Vec<DestinationMembers>,
 }
 
 /// The members of a group at one destination.
-struct MembersAt {
+struct DestinationMembers {
     destination: Destination,
     count: GroupCount,
     /// See [`Change::Persistent`].
     is_persistent: bool,
-    /// The number of the absence in which the entry was abandoned; 0: none.
+    /// The number of the destination's outage during which the entry was abandoned; 0 if it never was.
     abandoned_in: u32,
 }
 
@@ -394,16 +409,16 @@ impl Groups {
     }
 
     fn numbers(&self) -> Vec<NonZeroU32> {
-        self.groups.iter().map(|(at, _)| numbered(at)).collect()
+        self.groups.iter().map(|(at, _)| group_number(at)).collect()
     }
 
     /// The number that the next new group gets.
-    fn next(&self) -> NonZeroU32 {
-        numbered(self.groups.vacant_key())
+    fn next_number(&self) -> NonZeroU32 {
+        group_number(self.groups.vacant_key())
     }
 
     fn insert(&mut self, name: &str, filter: FilterId) {
-        let number = self.next();
+        let number = self.next_number();
         self.groups.insert(Group { name: name.into(), filter, destinations: Vec::new() });
         let (hasher, rehash) = (&self.hasher, Self::rehash(&self.hasher, &self.groups));
         self.numbers.insert_unique(hasher.hash_one((name, filter)), number, rehash);
@@ -416,19 +431,24 @@ impl Groups {
         }
     }
 
-    fn set(&mut self, number: NonZeroU32, destination: Destination, count: GroupCount) {
+    fn set_member_count(&mut self, number: NonZeroU32, destination: Destination, count: GroupCount) {
         let destinations = &mut self.groups[number.get() as usize - 1].destinations;
         match destinations.iter_mut().find(|at| at.destination == destination) {
             Some(known) => known.count = count,
             None => {
-                destinations.push(MembersAt { destination, count, is_persistent: false, abandoned_in: 0 });
+                destinations.push(DestinationMembers {
+                    destination,
+                    count,
+                    is_persistent: false,
+                    abandoned_in: 0,
+                });
                 self.destinations += 1;
             }
         }
     }
 
     /// Removes the members at one destination. Returns the filter of the group if the group has no members left and is removed.
-    fn leave(&mut self, number: NonZeroU32, destination: Destination) -> Option<FilterId> {
+    fn remove_destination(&mut self, number: NonZeroU32, destination: Destination) -> Option<FilterId> {
         let group = &mut self.groups[number.get() as usize - 1];
         let at = group.destinations.iter().position(|at| at.destination == destination)?;
         group.destinations.swap_remove(at);
@@ -459,7 +479,7 @@ mod tests {
     fn destinations(interest: &Interest, topic: &str) -> Vec<(u16, String, u32)> {
         let mut found = Vec::new();
         interest.matches(topic, |_, s| {
-            let group = s.group.map(|g| interest.group(g).to_owned()).unwrap_or_default();
+            let group = s.group.map(|g| interest.group_name(g).to_owned()).unwrap_or_default();
             found.push((s.destination.0, group, s.count.members));
         });
         found.sort();
@@ -502,11 +522,11 @@ mod tests {
         for key in ["t/+", "$share/g/t/1", "nobody/has/this", "$share/g/nor/this"] {
             interest.apply(&persistent(key, true));
         }
-        assert!(destinations(&interest, "t/1").len() == 4 && !interest.is_cut());
+        assert!(destinations(&interest, "t/1").len() == 4 && !interest.has_unreachable_peer());
         interest.apply(&Change::OutOfReach { destination });
         let absent = vec![(256, String::new(), 0), (256, "g".to_owned(), 3)];
         assert_eq!(
-            (destinations(&interest, "t/1"), interest.is_cut(), interest.iter().count()),
+            (destinations(&interest, "t/1"), interest.has_unreachable_peer(), interest.iter().count()),
             (absent, true, 0)
         );
         interest.matches("t/1", |_, share| assert!(share.is_absent));
@@ -517,11 +537,11 @@ mod tests {
         interest.apply(&Change::Unmask { destination });
         interest.apply(&Change::OutOfReach { destination });
         assert_eq!(destinations(&interest, "t/1").len(), 2, "a route is abandoned for one absence");
-        assert_eq!(size_of::<Entry>(), 8);
+        assert_eq!(size_of::<InterestEntry>(), 8);
         interest.apply(&persistent("t/+", false));
         assert_eq!(destinations(&interest, "t/1").len(), 1);
         interest.apply(&Change::Mask { destination });
-        assert!(destinations(&interest, "t/1").is_empty() && !interest.is_cut());
+        assert!(destinations(&interest, "t/1").is_empty() && !interest.has_unreachable_peer());
         interest.apply(&Change::Unmask { destination });
         assert_eq!(destinations(&interest, "t/1").len(), 4);
     }

@@ -1,4 +1,5 @@
-//! Interns the levels of a trie's filters: each text is stored once, has a number, and ends with its last reference.
+//! Interns the topic levels of a trie's filters: each text is stored once, has a number, and is freed with its last
+//! reference.
 
 use std::hash::BuildHasher;
 
@@ -8,18 +9,22 @@ use hashbrown::HashTable;
 use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 
-/// A text of this length needs no allocation. An IMEI, an EUI-64 and a MAC address fit.
+/// Maximum length of a text that is stored without an allocation. An IMEI, an EUI-64 and a MAC address fit.
 const INLINE_BYTES: usize = 18;
 
-pub(super) struct Levels {
+pub(super) struct LevelInterner {
     hasher: FixedState,
     levels: Slots<Level>,
     numbers: HashTable<u32>,
 }
 
-impl Levels {
-    pub(super) fn new(seed: u64) -> Levels {
-        Levels { hasher: FixedState::with_seed(seed), levels: Slots::default(), numbers: HashTable::new() }
+impl LevelInterner {
+    pub(super) fn new(seed: u64) -> LevelInterner {
+        LevelInterner {
+            hasher: FixedState::with_seed(seed),
+            levels: Slots::default(),
+            numbers: HashTable::new(),
+        }
     }
 
     #[inline]
@@ -56,7 +61,7 @@ impl Levels {
     }
 }
 
-/// The count is in both variants, because it shares a word with the tag there.
+/// An interned topic level. The reference count is in both variants, so that it shares a machine word with the enum tag.
 enum Level {
     Inline { references: u32, length: u8, bytes: [u8; INLINE_BYTES] },
     Boxed { references: u32, bytes: Box<[u8]> },
@@ -94,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_text_of_any_length_keeps_its_own_number_until_its_last_release() {
-        let mut levels = Levels::new(1);
+        let mut levels = LevelInterner::new(1);
         let texts = || (0..300).map(|length| (length, "x".repeat(length as usize)));
         for (number, text) in texts().chain(texts()) {
             assert_eq!(levels.intern(&text), number);

@@ -7,7 +7,7 @@ mod set;
 mod table;
 mod trie;
 
-pub use interest::{Change, GroupCount, Interest, Share};
+pub use interest::{Change, DestinationInterest, GroupCount, Interest};
 pub use set::{Member, Set};
 pub use table::{FilterId, Table};
 
@@ -19,11 +19,11 @@ impl Destination {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
-    /// The Raft log of the replicated sessions. It counts as a peer: messages that were forwarded do not go there.
+    /// The Raft log of the replicated sessions. It counts as a peer, so forwarded messages are not sent to it.
     pub const LOG: Destination = Destination(u16::MAX);
-    /// The same for messages of QoS 1 and 2 only.
+    /// The Raft log as a destination for QoS 1 and 2 messages only.
     pub const LOG_ACKNOWLEDGED: Destination = Destination(u16::MAX - 1);
-    /// The same for filters that stand in for unknown ones.
+    /// The Raft log as the destination of the catch-all filter, which is used while its real filters are unknown.
     pub const LOG_UNKNOWN: Destination = Destination(u16::MAX - 2);
 
     /// True for the three destinations of the Raft log.
@@ -55,7 +55,7 @@ impl Destination {
 
 /// Splits a shared filter, `$share/<group>/<filter>` or `$queue/<filter>`, into group and filter. `None`: the filter is not
 /// shared. The group of `$queue/` is named `$queue`. [MQTT-4.8.2]
-pub fn shared(filter: &str) -> Option<(&str, &str)> {
+pub fn split_shared_filter(filter: &str) -> Option<(&str, &str)> {
     if let Some(rest) = filter.strip_prefix("$share/") {
         let (group, filter) = rest.split_once('/')?;
         return (!group.is_empty() && !filter.is_empty()).then_some((group, filter));
@@ -70,10 +70,13 @@ mod tests {
 
     #[test]
     fn shared_filters_split_into_group_and_filter() {
-        assert_eq!(shared("$share/g/a/+"), Some(("g", "a/+")));
-        assert_eq!(shared("$share/g//a"), Some(("g", "/a")));
-        assert_eq!(shared("$queue/a/#"), Some(("$queue", "a/#")));
-        assert_eq!((shared("a/b"), shared("$share/g"), shared("$share//a")), (None, None, None));
+        assert_eq!(split_shared_filter("$share/g/a/+"), Some(("g", "a/+")));
+        assert_eq!(split_shared_filter("$share/g//a"), Some(("g", "/a")));
+        assert_eq!(split_shared_filter("$queue/a/#"), Some(("$queue", "a/#")));
+        assert_eq!(
+            (split_shared_filter("a/b"), split_shared_filter("$share/g"), split_shared_filter("$share//a")),
+            (None, None, None)
+        );
     }
 
     #[test]

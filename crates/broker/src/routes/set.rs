@@ -14,8 +14,8 @@ pub trait Member: Copy {
     fn key(&self) -> u64;
 }
 
-/// Members of a list without an index, at most. An index takes more memory than the members; searching so many takes less than a
-/// tenth of a microsecond.
+/// Maximum number of members in a list without an index. An index takes more memory than the members, and a linear search of
+/// this many takes less than a tenth of a microsecond.
 const FEW: usize = 128;
 
 /// A set with at least one member.
@@ -42,7 +42,7 @@ fn hash(key: u64) -> u64 {
 }
 
 impl<T: Member> Set<T> {
-    /// The members, in an order that only the history of the set decides.
+    /// The members, in a deterministic order that depends only on earlier insertions and removals.
     pub fn as_slice(&self) -> &[T] {
         match self {
             Set::One(member) => std::slice::from_ref(member),
@@ -51,7 +51,7 @@ impl<T: Member> Set<T> {
         }
     }
 
-    /// Adds a member. Returns the one with the same key if it was replaced.
+    /// Adds a member. Returns the previous member with the same key, if there was one.
     pub fn insert(&mut self, member: T) -> Option<T> {
         match self {
             Set::One(one) if one.key() == member.key() => Some(std::mem::replace(one, member)),
@@ -77,7 +77,7 @@ impl<T: Member> Set<T> {
         }
     }
 
-    /// Removes the member with this key. `Err`: it was the last one, and the set must not be used any more.
+    /// Removes the member with this key. Returns `Err` if it was the last member; the set must then not be used any more.
     pub fn remove(&mut self, key: u64) -> Result<Option<T>, T> {
         match self {
             Set::One(one) if one.key() == key => Err(*one),

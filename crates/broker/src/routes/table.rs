@@ -13,22 +13,22 @@ use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 use crate::split_table::SplitTable;
 
-/// Identifies a filter of one table, as long as it has members.
+/// Identifies a filter within one table, as long as the filter has members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FilterId(pub u32);
 
 /// The members of each filter. With members of 8 bytes an exact filter takes about 50 bytes beyond its text.
 pub struct Table<T> {
     hasher: FixedState,
-    entries: Slots<Entry<T>>,
+    entries: Slots<FilterEntry<T>>,
     numbers: SplitTable<u32>,
     trie: Trie,
     members: usize,
     version: u64,
 }
 
-struct Entry<T> {
-    /// Shared with other owners of the text.
+struct FilterEntry<T> {
+    /// The text of the filter, shared with its other owners.
     filter: Arc<str>,
     members: Set<T>,
 }
@@ -39,12 +39,12 @@ pub struct Inserted<T> {
     pub id: FilterId,
     /// The filter is new in the table.
     pub first: bool,
-    /// The member that had the same key.
+    /// The previous member with the same key, which was replaced.
     pub replaced: Option<T>,
 }
 
 impl<T: Member> Table<T> {
-    /// An empty table. `seed` decides how filters are hashed, so that no client can choose colliding ones.
+    /// Creates an empty table. `seed` randomizes the hashes of filters, so that no client can choose filters that collide.
     pub fn new(seed: u64) -> Table<T> {
         Table {
             hasher: FixedState::with_seed(seed),
@@ -68,7 +68,7 @@ impl<T: Member> Table<T> {
         self.members += 1;
         let filter = filter.into();
         let is_wildcard = has_wildcard(&filter);
-        let id = self.entries.insert(Entry { filter, members: Set::One(member) });
+        let id = self.entries.insert(FilterEntry { filter, members: Set::One(member) });
         let (entries, hasher) = (&self.entries, &self.hasher);
         let rehash = |&n: &u32| hasher.hash_one(&*entries[n as usize].filter);
         let number = id as u32;
@@ -79,7 +79,7 @@ impl<T: Member> Table<T> {
         Inserted { id: FilterId(number), first: true, replaced: None }
     }
 
-    /// Removes a member by its key. The flag is true if it was the last one, and the filter is removed too.
+    /// Removes a member by its key. The returned flag is true if it was the last member, so that the filter is removed too.
     pub fn remove(&mut self, id: FilterId, key: u64) -> Option<(T, bool)> {
         let entry = self.entries.get_mut(id.0 as usize)?;
         match entry.members.remove(key) {
@@ -92,7 +92,7 @@ impl<T: Member> Table<T> {
             Err(gone) => {
                 self.version += 1;
                 self.members -= 1;
-                self.forget(id);
+                self.remove_filter(id);
                 Some((gone, true))
             }
         }
@@ -116,8 +116,8 @@ impl<T: Member> Table<T> {
         self.entries.get(id.0 as usize).map_or("", |e| &e.filter)
     }
 
-    /// The text of a filter, to be shared.
-    pub fn shared_filter(&self, id: FilterId) -> Option<&Arc<str>> {
+    /// The text of a filter as an `Arc`, which the caller can clone.
+    pub fn filter_arc(&self, id: FilterId) -> Option<&Arc<str>> {
         self.entries.get(id.0 as usize).map(|e| &e.filter)
     }
 
@@ -140,18 +140,18 @@ impl<T: Member> Table<T> {
         self.trie.matches(topic, found);
     }
 
-    /// All filters with their members, in an order that only the history of the table decides.
+    /// Iterates over all filters with their members, in a deterministic order that depends only on earlier changes.
     pub fn iter(&self) -> impl Iterator<Item = (FilterId, &str, &[T])> {
         self.entries.iter().map(|(n, e)| (FilterId(n as u32), &*e.filter, e.members.as_slice()))
     }
 
-    /// The filters in a range of ids that have such a member, and whether there may be higher ids.
+    /// Returns the filters in a range of ids that have a member which passes `test`, and whether there may be higher ids.
     pub(crate) fn filters_with(
         &self,
         ids: std::ops::Range<usize>,
         test: impl Fn(&T) -> bool,
     ) -> (Vec<Arc<str>>, bool) {
-        let has_more = ids.end < self.entries.end();
+        let has_more = ids.end < self.entries.key_bound();
         let entries =
             ids.filter_map(|id| self.entries.get(id)).filter(|e| e.members.as_slice().iter().any(&test));
         (entries.map(|e| e.filter.clone()).collect(), has_more)
@@ -172,12 +172,13 @@ impl<T: Member> Table<T> {
         self.members
     }
 
-    /// Changes with every change of the table: results that were looked up with the same version are still valid.
+    /// A counter that increases with every change of the table. Results that were looked up with the same version are still
+    /// valid.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    fn forget(&mut self, id: FilterId) {
+    fn remove_filter(&mut self, id: FilterId) {
         let entry = self.entries.remove(id.0 as usize);
         let hash = self.hasher.hash_one(&*entry.filter);
         let rehash = |&n: &u32| self.hasher.hash_one(&*self.entries[n as usize].filter);
@@ -339,6 +340,6 @@ mod tests {
             }
         }
         // In addition the hash table has 5 bytes for each slot, and is at least 7/16 full after it has grown.
-        assert!(size_of::<Entry<Eight>>() <= 32, "{}", size_of::<Entry<Eight>>());
+        assert!(size_of::<FilterEntry<Eight>>() <= 32, "{}", size_of::<FilterEntry<Eight>>());
     }
 }

@@ -9,11 +9,11 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
-use super::levels::Levels;
+use super::levels::LevelInterner;
 use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 
-/// No node, level or filter.
+/// Marks the absence of a node, a level or a filter.
 const NONE: u32 = u32::MAX;
 const ROOT: u32 = 0;
 
@@ -21,15 +21,15 @@ const ROOT: u32 = 0;
 pub(super) struct Trie {
     hasher: FixedState,
     nodes: Slots<Node>,
-    /// Nodes by parent and level, without those for `+`.
+    /// The child nodes, indexed by parent and level. Children for `+` are not included.
     edges: HashTable<u32>,
-    levels: Levels,
+    levels: LevelInterner,
     filters: usize,
 }
 
 struct Node {
     parent: u32,
-    /// The level of this node; [`NONE`] for `+`.
+    /// The id of this node's interned topic level; [`NONE`] for `+`.
     level: u32,
     /// The child node for `+`.
     plus: u32,
@@ -37,7 +37,7 @@ struct Node {
     here: u32,
     /// The filter that ends with `/#` below this level.
     rest: u32,
-    /// Counts this node and its children, including that for `+`.
+    /// One more than the number of children of this node, including the child for `+`.
     references: NonZeroU32,
 }
 
@@ -62,7 +62,7 @@ impl Trie {
         let mut nodes = Slots::default();
         nodes.insert(Node::new(NONE, NONE));
         let hasher = FixedState::with_seed(seed);
-        Trie { hasher, nodes, edges: HashTable::new(), levels: Levels::new(seed), filters: 0 }
+        Trie { hasher, nodes, edges: HashTable::new(), levels: LevelInterner::new(seed), filters: 0 }
     }
 
     /// Adds a filter that the trie does not have yet.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
-use mqtt::session::{Entry, Inflight};
+use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Message, Version};
 
 use super::record::*;
-use crate::client::{Client, Info, Names, State};
+use crate::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::counts::Counts;
 use crate::endpoint::Endpoint;
-use crate::frame::{Publication, Reader, put_bytes, put_text};
-use crate::mailbox::{QueuedMessage, Replay};
+use crate::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use crate::mailbox::{QueuedMessage, RetainedReplay};
 use crate::migration::MovingSession;
 use crate::subscription::Options;
 
@@ -24,14 +24,14 @@ const CLEAN_START: u8 = 4;
 const HAS_WILL: u8 = 8;
 const HAS_USERNAME: u8 = 16;
 
-/// Everything of a session but its subscriptions and messages. Times are milliseconds since 1970. Offers to other nodes have the same
-/// encoding.
+/// All data of a session except its subscriptions and messages. Times are milliseconds since 1970. Sessions that are offered
+/// to other nodes use the same encoding.
 #[derive(Clone, Debug)]
-pub(crate) struct Header {
+pub(crate) struct SessionHeader {
     pub stamp: Stamp,
     pub created_at: u64,
     pub connected_at: u64,
-    /// 0: the client was connected.
+    /// The time of the disconnect; 0 if the client was still connected.
     pub disconnected_at: u64,
     pub expiry_secs: u32,
     pub discards_older: bool,
@@ -45,21 +45,25 @@ pub(crate) struct Header {
     pub mount: String,
     pub will: Option<(Message, u32)>,
     pub awaiting_rel: Vec<u16>,
-    pub replays: Vec<Replay>,
+    pub replays: Vec<RetainedReplay>,
 }
 
 impl Client {
-    /// The client of a session that was stored, without its subscriptions and messages.
-    pub(crate) fn stored(id: String, header: &Header, zone: Arc<Zone>) -> Client {
+    /// Creates the client of a stored session, without its subscriptions and messages.
+    pub(crate) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
         let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
         let names = (username.is_some() || mount.is_some()).then(|| {
-            Box::new(Names { username: username.map(Into::into), mount: mount.map(Into::into), grant: None })
+            Box::new(LoginAttributes {
+                username: username.map(Into::into),
+                mount: mount.map(Into::into),
+                grant: None,
+            })
         });
-        let info = Info {
+        let info = LatestConnection {
             version: header.version,
             is_bridge: header.is_bridge,
             peer: header.peer.into(),
-            listener: Endpoint::named(&header.listener),
+            listener: Endpoint::from_listener_id(&header.listener),
             clean_start: header.clean_start,
             discards_older: header.discards_older,
             keepalive: 0,
@@ -70,7 +74,7 @@ impl Client {
             answers: 0,
         };
         let state = State::Disconnected(Box::default());
-        let bare = Client::bare(id.into(), header.stamp, zone, state, info);
+        let bare = Client::from_parts(id.into(), header.stamp, zone, state, info);
         Client { expiry: header.expiry_secs, names, ..bare }
     }
 }
@@ -97,7 +101,7 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
     if let Some(username) = username {
         put_text(out, username);
     }
-    put_text(out, client.mount());
+    put_text(out, client.mountpoint());
     if let Some(will) = &client.will {
         put_bytes(out, will.message.as_bytes());
         out.extend_from_slice(&will.delay.to_be_bytes());
@@ -107,17 +111,17 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
     for id in awaiting_rel {
         out.extend_from_slice(&id.to_be_bytes());
     }
-    for Replay { filter, options, after } in client.mailbox.replays() {
+    for RetainedReplay { filter, options, after } in client.mailbox.replays() {
         put_text(out, filter);
         out.extend_from_slice(&options.pack().to_be_bytes());
-        // Empty stands for none: no topic is empty.
+        // An empty text stands for `None`, as no topic is empty.
         put_text(out, after.as_deref().unwrap_or_default());
     }
 }
 
-impl Header {
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Header> {
-        let reader = &mut Reader(bytes);
+impl SessionHeader {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<SessionHeader> {
+        let reader = &mut ByteReader(bytes);
         let stamp = Stamp::decode(reader.take(16)?)?;
         let (created_at, connected_at, disconnected_at) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let (expiry_secs, flags) = (reader.u32()?, reader.byte()?);
@@ -136,9 +140,9 @@ impl Header {
         while !reader.0.is_empty() {
             let (filter, options) = (reader.text()?.into(), Options::unpack(reader.u32()?));
             let after = Some(reader.text()?).filter(|after| !after.is_empty());
-            replays.push(Replay { filter, options, after: after.map(Into::into) });
+            replays.push(RetainedReplay { filter, options, after: after.map(Into::into) });
         }
-        Some(Header {
+        Some(SessionHeader {
             stamp,
             created_at,
             connected_at,
@@ -164,8 +168,8 @@ impl Header {
 #[derive(Debug, Default)]
 pub struct StoredSession {
     id: String,
-    header: Option<Header>,
-    /// Filters and options by key.
+    header: Option<SessionHeader>,
+    /// The filter and the options of each subscription, by its key.
     subscriptions: BTreeMap<u64, (String, u32)>,
     messages: VecDeque<StoredMessage>,
 }
@@ -173,7 +177,7 @@ pub struct StoredSession {
 #[derive(Debug)]
 enum StoredMessage {
     Waiting(QueuedMessage),
-    Unacknowledged(Entry),
+    Unacknowledged(InflightEntry),
 }
 
 /// The sessions of one log.
@@ -181,25 +185,30 @@ enum StoredMessage {
 pub struct StoredSessions(BTreeMap<u32, StoredSession>);
 
 impl StoredSessions {
-    /// Applies the next entry of the session log. Returns false if a part of it makes no sense, and is left out.
+    /// Applies the next entry of the session log. Returns false if a part of it is invalid, and was skipped.
     pub fn apply(&mut self, entry: &[u8]) -> bool {
-        let mut reader = Reader(entry);
+        let mut reader = ByteReader(entry);
         if reader.byte() != Some(VERSION) {
             return false;
         }
         let (mut messages, mut is_whole) = (Vec::new(), true);
         while let Some(tag) = reader.byte() {
-            match self.record(tag, &mut reader, &mut messages) {
+            match self.apply_record(tag, &mut reader, &mut messages) {
                 Some(is_known) => is_whole &= is_known,
-                // The length of the record is unknown.
+                // The record is malformed, so its length is unknown and the rest of the entry cannot be read.
                 None => return false,
             }
         }
         is_whole
     }
 
-    /// Applies a record. `None`: it is malformed; false: it does not fit what is known.
-    fn record(&mut self, tag: u8, reader: &mut Reader<'_>, messages: &mut Vec<Message>) -> Option<bool> {
+    /// Applies one record. Returns `None` if it is malformed, and false if it does not fit the known sessions.
+    fn apply_record(
+        &mut self,
+        tag: u8,
+        reader: &mut ByteReader<'_>,
+        messages: &mut Vec<Message>,
+    ) -> Option<bool> {
         if tag == MESSAGE {
             messages.push(Message::from_bytes(reader.bytes()?).ok()?);
             return Some(true);
@@ -221,7 +230,7 @@ impl StoredSessions {
         let session = known.unwrap_or(&mut unknown);
         let is_applied = match tag {
             HEADER => {
-                session.header = Some(Header::decode(reader.bytes()?)?);
+                session.header = Some(SessionHeader::decode(reader.bytes()?)?);
                 true
             }
             SUBSCRIBE => {
@@ -232,7 +241,7 @@ impl StoredSessions {
             UNSUBSCRIBE => session.subscriptions.remove(&reader.u64()?).is_some(),
             WAITING => {
                 let message = number(reader.u32()?)?;
-                let publication = Publication(reader.u64()?);
+                let publication = PublicationId(reader.u64()?);
                 let (options, group) = (reader.u32()?, reader.u32()?);
                 let queued = QueuedMessage { publication, message, options, group };
                 session.messages.push_back(StoredMessage::Waiting(queued));
@@ -240,7 +249,7 @@ impl StoredSessions {
             }
             UNACKNOWLEDGED => {
                 let message = number(reader.u32()?);
-                let entry = Entry::from_head(reader.bytes()?, message)?;
+                let entry = InflightEntry::from_head(reader.bytes()?, message)?;
                 session.messages.push_back(StoredMessage::Unacknowledged(entry));
                 true
             }
@@ -248,7 +257,8 @@ impl StoredSessions {
                 let (at, head) = (reader.u32()? as usize, reader.bytes()?);
                 match session.messages.get_mut(at) {
                     Some(stored) => {
-                        *stored = StoredMessage::Unacknowledged(Entry::from_head(head, stored.message())?);
+                        *stored =
+                            StoredMessage::Unacknowledged(InflightEntry::from_head(head, stored.message())?);
                         true
                     }
                     None => false,
@@ -289,8 +299,8 @@ impl StoredMessage {
 }
 
 impl StoredSession {
-    /// Leaves so many milliseconds out of the time for which the client has been away.
-    pub fn discount(&mut self, ms: u64) {
+    /// Subtracts `ms` milliseconds from the time for which the client has been offline.
+    pub fn discount_offline_time(&mut self, ms: u64) {
         if let Some(header) = self.header.as_mut().filter(|header| header.disconnected_at > 0) {
             header.disconnected_at += ms;
         }
@@ -300,20 +310,21 @@ impl StoredSession {
         &self.id
     }
 
-    /// Forgets the QoS 2 messages that the client has sent, if it was connected when the node ended. It may then publish one twice.
+    /// Forgets the client's QoS 2 ids that await PUBREL, if it was connected when the node ended. A message may then be
+    /// published twice.
     pub fn forget_unreleased(&mut self) {
         if let Some(header) = self.header.as_mut().filter(|header| header.disconnected_at == 0) {
             header.awaiting_rel.clear();
         }
     }
 
-    /// Returns the name of its zone.
+    /// Returns the name of the session's zone.
     pub fn zone(&self) -> &str {
         self.header.as_ref().map_or("", |header| &header.zone)
     }
 
     /// Returns the client id, the header, and the session as it would come from another node.
-    pub(crate) fn into_parts(self) -> Option<(String, Header, MovingSession)> {
+    pub(crate) fn into_parts(self) -> Option<(String, SessionHeader, MovingSession)> {
         let mut header = self.header?;
         let (mut entries, mut messages) = (VecDeque::new(), Vec::new());
         for message in self.messages {
@@ -322,7 +333,7 @@ impl StoredSession {
                 StoredMessage::Waiting(queued) => messages.push(queued),
             }
         }
-        let inflight = Inflight::from_parts(entries, std::mem::take(&mut header.awaiting_rel));
+        let inflight = InflightState::from_parts(entries, std::mem::take(&mut header.awaiting_rel));
         let mut session = MovingSession {
             created_at: header.created_at,
             expiry_secs: header.expiry_secs,

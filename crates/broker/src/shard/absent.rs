@@ -1,33 +1,40 @@
-//! Reports to [`crate::holders`] while a peer is silent: its clients that have connected here, and the bytes that wait for it.
+//! Reports to [`crate::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
+//! for it.
 
 use mqtt::MessageRef;
 
 use super::Shard;
 use crate::client::Client;
 use crate::effects::Effects;
-use crate::holders::{Holder, HolderChange, Key, Move};
-use crate::ownership::Restriction;
+use crate::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
+use crate::ownership::TakeoverRestriction;
 use crate::routes::Destination;
 
-/// Bytes that wait for a silent peer before they are reported.
+/// Bytes buffered for an unreachable peer are reported in steps of at least this size.
 const REPORTED_BYTES: usize = 64 << 10;
 
 impl Shard {
-    /// Reports a session that replaces older ones on silent peers, with its subscriptions.
+    /// Reports a session that replaces older sessions on unreachable peers, with its subscriptions.
     #[cold]
-    pub(super) fn report_move(&self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn report_client_move(&self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        if client.is_replicated || !client.is_here() || !self.registry.is_left_behind(&client.id) {
+        if client.is_replicated || !client.is_here() || !self.registry.has_unreachable_claim(&client.id) {
             return;
         }
-        let holder = Holder::of(&client.id);
-        self.report_key(client, holder.session(), client.info.discards_older, fx);
+        let holder = ClientIdHash::from_client_id(&client.id);
+        self.report_holder_move(client, holder.session_key(), client.info.discards_older, fx);
         for subscription in client.subscriptions() {
-            self.report_key(client, holder.subscription(&self.subscriptions.text(*subscription)), false, fx);
+            self.report_holder_move(
+                client,
+                holder.subscription_key(&self.subscriptions.filter_text(*subscription)),
+                false,
+                fx,
+            );
         }
     }
 
-    /// Reports a subscription of such a session. The older ones need no more messages of that filter.
+    /// Reports a subscription of a session that replaces older sessions on unreachable peers, which then need no messages
+    /// for the filter.
     #[inline]
     pub(super) fn report_subscribed(
         &self,
@@ -36,34 +43,36 @@ impl Shard {
         filter: &str,
         fx: &mut impl Effects,
     ) {
-        if self.registry.is_cut() && !self.clients[slot].is_replicated {
+        if self.registry.has_unreachable_peer() && !self.clients[slot].is_replicated {
             let client = &self.clients[slot];
             let shared = group.map(|name| crate::groups::shared_key(name, filter));
-            let key = Holder::of(&client.id).subscription(shared.as_deref().unwrap_or(filter));
-            self.report_key(client, key, false, fx);
+            let key = ClientIdHash::from_client_id(&client.id)
+                .subscription_key(shared.as_deref().unwrap_or(filter));
+            self.report_holder_move(client, key, false, fx);
         }
     }
 
-    /// Reports the end of such a session. The older ones end when their nodes are back.
+    /// Reports the end of a session that replaced older sessions on unreachable peers. The older sessions end when their
+    /// nodes are back.
     #[cold]
-    pub(super) fn report_ended(&self, client: &Client, fx: &mut impl Effects) {
-        self.report_key(client, Holder::of(&client.id).session(), true, fx);
+    pub(super) fn report_moved_session_end(&self, client: &Client, fx: &mut impl Effects) {
+        self.report_holder_move(client, ClientIdHash::from_client_id(&client.id).session_key(), true, fx);
     }
 
-    fn report_key(&self, client: &Client, key: Key, ends_older: bool, fx: &mut impl Effects) {
-        // The older session may have another owner, and then needs its messages.
-        if client.restriction(self.settings.session_owner) == Restriction::SameUserAndProtocol {
+    fn report_holder_move(&self, client: &Client, key: HolderKey, ends_older: bool, fx: &mut impl Effects) {
+        // The older session may belong to another user, and then still needs its messages.
+        if client.restriction(self.settings.session_owner) == TakeoverRestriction::SameUserAndProtocol {
             return;
         }
-        for destination in self.registry.left_behind(&client.id, client.stamp) {
+        for destination in self.registry.unreachable_older_claimants(&client.id, client.stamp) {
             let node_key = fx.interest().node_key(destination);
-            fx.holders_changed(HolderChange::Moved(Move { node_key, key, ends_older }));
+            fx.holders_changed(HolderChange::Moved(ClientMove { node_key, key, ends_older }));
         }
     }
 
-    /// Counts a message that waits for a silent peer.
+    /// Counts a message that is buffered for an unreachable peer.
     #[cold]
-    pub(super) fn count_queued(
+    pub(super) fn count_buffered_for_peer(
         &mut self,
         destination: Destination,
         message: &MessageRef<'_>,

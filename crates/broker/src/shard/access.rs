@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mqtt::{Now, Packet, Properties};
 
 use super::{Shard, check_filter};
-use crate::access::{Access, Answer, Operation, Stage, Verdict, Verdicts};
+use crate::access::{Access, AclAnswer, AuthorizationStage, Operation, UniformVerdicts, Verdict};
 use crate::client::{Client, ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
@@ -17,15 +17,16 @@ use crate::subscription::Subscription;
 impl Shard {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
     #[inline]
-    pub(super) fn may(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    pub(super) fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
     }
 
-    /// Whether a client may publish to a topic. For a delayed message it also needs permission for the topic behind the delay.
+    /// Checks whether a client may publish to a topic. A delayed message also needs permission for the topic after the delay
+    /// prefix.
     #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        match self.may(slot, operation, topic, now) {
-            Verdict::Allow if self.is_delayed(topic) => self.may_publish_later(slot, operation, topic, now),
+        match self.check_acl(slot, operation, topic, now) {
+            Verdict::Allow if self.is_delayed(topic) => self.may_publish_delayed(slot, operation, topic, now),
             verdict => verdict,
         }
     }
@@ -40,17 +41,17 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> Verdict {
-        if self.wants(EventKind::AclChecked) {
+        if self.wants_event(EventKind::AclChecked) {
             return self.authorize_observed(slot, operation, topic, now, fx);
         }
-        self.verdict(slot, operation, topic, now)
+        self.check_operation(slot, operation, topic, now)
     }
 
     #[inline(always)]
-    fn verdict(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    fn check_operation(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         match operation {
             Operation::Publish { .. } => self.may_publish(slot, operation, topic, now),
-            Operation::Subscribe { .. } => self.may(slot, operation, topic, now),
+            Operation::Subscribe { .. } => self.check_acl(slot, operation, topic, now),
         }
     }
 
@@ -65,19 +66,26 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Verdict {
         let hits = self.stats.client_acl_cache_hit;
-        let verdict = self.verdict(slot, operation, topic, now);
+        let verdict = self.check_operation(slot, operation, topic, now);
         let client = &mut self.clients[slot];
         if client.zone.enable_acl && !client.subject().grant.is_some_and(|grant| grant.is_superuser) {
             let is_cached = self.stats.client_acl_cache_hit > hits
-                || self.permissions.cache_general(client, operation, topic, now);
-            fx.event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached });
+                || self.permissions.cache_uniform_verdict(client, operation, topic, now);
+            fx.report_event(Event::AclChecked {
+                client: Profile(client),
+                operation,
+                topic,
+                verdict,
+                is_cached,
+            });
         }
         verdict
     }
 
     #[cold]
-    fn may_publish_later(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        delayed::target(topic).map_or(Verdict::Allow, |target| self.may(slot, operation, target, now))
+    fn may_publish_delayed(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+        delayed::target_topic(topic)
+            .map_or(Verdict::Allow, |target| self.check_acl(slot, operation, target, now))
     }
 
     /// Whether a client may keep or get a subscription that was allowed before; the filter is named without the mountpoint. Back
@@ -90,20 +98,20 @@ impl Shard {
         now: Now,
         fx: &impl Effects,
     ) -> bool {
-        self.permissions.refresh(&mut self.clients[slot]);
+        self.permissions.refresh_verdicts(&mut self.clients[slot]);
         self.permissions.needs_back_end(&self.clients[slot], operation, filter, now)
-            || fx.grants(filter, Profile(&self.clients[slot]).into())
-            || self.may(slot, operation, filter, now) == Verdict::Allow
+            || fx.is_server_made_filter(filter, Profile(&self.clients[slot]).into())
+            || self.check_acl(slot, operation, filter, now) == Verdict::Allow
     }
 
-    /// Permissions that a back end has to be asked for before the shard can take this packet.
+    /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
     pub fn missing_verdicts(
         &mut self,
         conn: ConnId,
         packet: &Packet<'_>,
         now: Now,
     ) -> Vec<(Operation, String)> {
-        self.missing_among(conn, now, |client, need| match (packet, &client.state) {
+        self.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
             (Packet::Publish(publish), State::Connected { session, .. }) => {
                 let operation =
                     Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
@@ -120,23 +128,25 @@ impl Shard {
         })
     }
 
-    /// Begins a packet. `list` passes each permission that the packet needs to its second argument.
+    /// Begins the authorization of a packet, and returns the checks that need a back end. `list` reports each check to its
+    /// second argument.
     #[inline]
-    pub(super) fn missing_among(
+    pub(super) fn collect_missing_verdicts(
         &mut self,
         conn: ConnId,
         now: Now,
         list: impl FnOnce(&Client, &mut dyn FnMut(Operation, &str)),
     ) -> Vec<(Operation, String)> {
-        let Some(slot) = self.clients.at(conn) else { return Vec::new() };
-        self.permissions.refresh(&mut self.clients[slot]);
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return Vec::new() };
+        self.permissions.refresh_verdicts(&mut self.clients[slot]);
         if let Some(cache) = &mut self.clients[slot].acl_cache {
             cache.begin_packet();
         }
         let client = &self.clients[slot];
         let (mut checks, mut missing) = (0, Vec::new());
         list(client, &mut |operation, topic| {
-            let delayed = delayed::target(topic).filter(|_| self.settings.delayed && operation.is_publish());
+            let delayed =
+                delayed::target_topic(topic).filter(|_| self.settings.delayed && operation.is_publish());
             for topic in [Some(topic), delayed].into_iter().flatten() {
                 checks += 1;
                 if self.permissions.needs_back_end(client, operation, topic, now) {
@@ -145,15 +155,19 @@ impl Shard {
             }
         });
         if let Some(cache) = self.clients[slot].acl_cache.as_mut().filter(|_| missing.is_empty()) {
-            cache.set_stage(if checks > 1 { Stage::SeveralKnown } else { Stage::OneKnown });
+            cache.set_stage(if checks > 1 {
+                AuthorizationStage::SeveralKnown
+            } else {
+                AuthorizationStage::OneKnown
+            });
         }
         missing
     }
 
-    /// Takes the answers of back ends to [`Shard::missing_verdicts`]. The packet can be handed in again.
-    pub fn note_verdicts(&mut self, conn: ConnId, answers: Vec<Answer>) {
-        if let Some(slot) = self.clients.at(conn) {
-            self.clients[slot].acl_cache.get_or_insert_default().add_awaited(answers);
+    /// Stores the answers of back ends for [`Shard::missing_verdicts`]. The driver can then pass the packet in again.
+    pub fn store_verdicts(&mut self, conn: ConnId, answers: Vec<AclAnswer>) {
+        if let Some(slot) = self.clients.slot_of_conn(conn) {
+            self.clients[slot].acl_cache.get_or_insert_default().add_back_end_answers(answers);
         }
     }
 
@@ -162,7 +176,7 @@ impl Shard {
         let may = self.is_will_allowed(slot, now);
         if !may && let Some(will) = self.clients[slot].will.clone() {
             let message = mqtt::MessageRef { created: fx.epoch(), ..will.message.view() };
-            self.dropped(Some(slot), &message, DropReason::WillNotAuthorized, fx);
+            self.record_drop(Some(slot), &message, DropReason::WillNotAuthorized, fx);
         }
         may
     }
@@ -172,23 +186,24 @@ impl Shard {
         let Some(will) = &client.will else { return false };
         let (is_allowed, is_restored) = (will.is_allowed(), client.serial == 0);
         let message = will.message.view();
-        let topic = client.unmounted(message.topic).to_owned();
+        let topic = client.strip_mountpoint(message.topic).to_owned();
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
         is_allowed.unwrap_or_else(|| {
-            self.permissions.refresh(&mut self.clients[slot]);
-            // The client of a restored session had permission before, and nobody can be asked now.
+            self.permissions.refresh_verdicts(&mut self.clients[slot]);
+            // The client of a restored session had permission before, and no back end can be asked now.
             let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
             (is_restored && needs_back_end)
                 || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
         })
     }
 
-    /// Ends subscriptions that changed rules do not allow any more, and retained messages that are still owed to them.
-    /// One call checks a part of the clients. Returns true if another call has to follow.
-    pub fn recheck(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+    /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
+    /// part of the clients. Returns true if another call has to follow.
+    pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
         for slot in slots {
-            // A session whose client has not connected here yet is checked when it does: only then its names are known.
+            // A session whose client has not connected here yet is checked when it connects, as only then its login is
+            // known.
             if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && client.serial > 0) {
                 self.recheck_will(slot, now);
                 self.recheck_client(slot, now, fx);
@@ -200,7 +215,7 @@ impl Shard {
     /// Ends the subscriptions of one client that the rules do not allow.
     pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        let filter = |filter| client.unmounted(self.subscriptions.index.filter(filter)).to_owned();
+        let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
@@ -209,44 +224,47 @@ impl Shard {
                 if let Some(attachment) = self.outbox.attachment(slot) {
                     attachment.has_lost_permission = true;
                 }
-                self.clients.note_change(slot);
+                self.clients.mark_changed(slot);
             }
         }
     }
 
-    /// Replaces the access rules, and forgets the cached answers of the old ones.
+    /// Replaces the ACL rules, and discards the verdicts that were cached for the old rules.
     pub fn set_access(&mut self, access: Box<dyn Access>) {
         self.permissions.set_rules(access);
         for client in self.clients.iter_mut() {
-            (client.verdicts, client.acl_cache) = (Verdicts::default(), None);
+            (client.verdicts, client.acl_cache) = (UniformVerdicts::default(), None);
         }
     }
 
-    /// The permissions that the will of a connected client needs. Empty without a will, or if its zone or its login decides.
+    /// The permissions that the will of a connected client needs. Empty without a will, without ACL, or if its login already
+    /// decides.
     pub fn operations_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
-        let Some(client) = self.clients.at(conn).map(|slot| &self.clients[slot]) else { return Vec::new() };
+        let Some(client) = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]) else {
+            return Vec::new();
+        };
         let is_granted = client.subject().grant.is_some_and(|it| it.is_superuser || it.acl.is_some());
         let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl && !is_granted) else {
             return Vec::new();
         };
         let message = will.message.view();
-        let topic = client.unmounted(message.topic);
+        let topic = client.strip_mountpoint(message.topic);
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-        let topics = [Some(topic), delayed::target(topic)].into_iter().flatten();
+        let topics = [Some(topic), delayed::target_topic(topic)].into_iter().flatten();
         topics.map(|topic| (operation, topic.to_owned())).collect()
     }
 
     /// Replaces the answer of back ends about the will of a connected client. `None`: the rules decide when the will is due.
     pub fn set_will_verdict(&mut self, conn: ConnId, verdict: Option<Verdict>) {
-        if let Some(slot) = self.clients.at(conn)
+        if let Some(slot) = self.clients.slot_of_conn(conn)
             && let Some(will) = &mut self.clients[slot].will
         {
             will.verdict = verdict.map(|verdict| Arc::new(verdict.into()));
-            self.note_will(slot);
+            self.schedule_will_copy(slot);
         }
     }
 
-    /// Empties the ACL cache of a client, or of all.
+    /// Empties the ACL cache of one client, or of all clients if `client` is `None`.
     pub fn clear_acl_cache(&mut self, client: Option<&str>) {
         match client {
             Some(id) => {

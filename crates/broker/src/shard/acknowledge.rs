@@ -1,27 +1,28 @@
-//! The answer to a PUBLISH: at once, or at the end of its ticket ([`crate::tickets`]).
+//! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::tickets`]).
 
 use mqtt::session::AckTicket;
 use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{ConnId, State};
-use crate::effects::{Effects, Passing, Ticket};
+use crate::effects::{AllowedPackets, Effects, Ticket};
 use crate::tickets::{DeferredAck, Tickets};
 
 impl Shard {
-    /// The open tickets, for holds of the driver.
+    /// The tickets of deferred acknowledgements, to which the driver can add its own waits.
     pub fn tickets(&mut self) -> &mut Tickets {
         &mut self.tickets
     }
 
-    /// Ends a hold on a ticket. An error in `reason` refuses the message.
-    pub fn release(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
+    /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message.
+    pub fn release_hold(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
         if let Some((slot, conn)) = self.end_hold(ticket, reason, fx) {
-            self.read_on(slot, conn, now, fx);
+            self.resume_after_ack(slot, conn, now, fx);
         }
     }
 
-    /// Ends a hold, and answers the PUBLISH after the last one. Returns the client if it was answered.
+    /// Ends one wait on a ticket, and acknowledges the PUBLISH if it was the last. Returns the client if it was
+    /// acknowledged.
     #[inline]
     pub(super) fn end_hold(
         &mut self,
@@ -30,7 +31,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Option<(u32, ConnId)> {
         let DeferredAck { slot, serial, ack, reason } = self.tickets.release(ticket, reason)?;
-        let conn = self.clients.still_connected(slot, serial)?;
+        let conn = self.clients.conn_with_serial(slot, serial)?;
         if reason.is_error() && !self.clients[slot].info.version.is_v5() {
             self.refuse_publish(slot, conn, ack, fx);
         } else {
@@ -39,7 +40,7 @@ impl Shard {
         Some((slot, conn))
     }
 
-    /// Answers a PUBLISH now, or at the end of its ticket if it has one.
+    /// Acknowledges a PUBLISH now or, if it has a ticket, when all waits on the ticket have ended.
     #[inline]
     pub(super) fn answer_publish(
         &mut self,
@@ -69,12 +70,12 @@ impl Shard {
         ticket: Ticket,
         fx: &mut impl Effects,
     ) {
-        self.tickets.defer(ticket, DeferredAck { slot, serial: self.clients[slot].serial, ack, reason });
-        fx.hold_back(conn, Passing::Messages);
+        self.tickets.attach_ack(ticket, DeferredAck { slot, serial: self.clients[slot].serial, ack, reason });
+        fx.hold_back_input(conn, AllowedPackets::Messages);
     }
 
-    /// An answer has left, so the client may send more.
-    pub(super) fn read_on(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    /// Resumes reading from a client after an acknowledgement was sent, unless other answers or back-pressure prevent it.
+    pub(super) fn resume_after_ack(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if let State::Connected { session, .. } = &client.state
             && !self.pending.has_suback(client.serial)
@@ -83,7 +84,7 @@ impl Shard {
         {
             fx.resume(conn);
             if session.has_pending_acks() {
-                fx.hold_back(conn, Passing::Messages);
+                fx.hold_back_input(conn, AllowedPackets::Messages);
             }
         }
         self.end_if_closing(slot, conn, now, fx);

@@ -1,34 +1,38 @@
-//! A connection gets its replicated session from the Raft log, and gives it back. A shard has such a client only in between.
+//! A connection gets its replicated session from the Raft log, and hands it back at its end. The shard has the client only
+//! in between.
 //!
-//! The Raft log is asked when no node has a session of the client in memory. So `handoff.rs` has ended an older connection before, if its
-//! node can be reached. If not, the Raft log fences it.
+//! The Raft log is asked only when no node has a session of the client in memory. So `handoff.rs` has already ended any
+//! older connection on a reachable node. A connection on an unreachable node is fenced by the Raft log.
 
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use mqtt::session::Inflight;
+use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
 
 use super::Shard;
-use crate::client::{Attaching, Client, SessionRequest, State};
+use crate::client::{AttachingSession, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
 use crate::mailbox::ANY_CLIENT;
 use crate::pending_conn::{PendingConn, WaitingConn};
-use crate::replicated::attachment::{Attachment, Unopened};
-use crate::replicated::notice::{Answer, Attached, Mode};
-use crate::replicated::request::{Address, Attach, Change, Facts, Probe, QueueRules, Request, Rules, Terms};
-use crate::replicated::wait::{Release, Then};
-use crate::routes::shared;
+use crate::replicated::attachment::{Attachment, UnopenedSession};
+use crate::replicated::notice::{AttachAnswer, AttachedSession, ReplicaMode};
+use crate::replicated::request::{
+    AttachRequest, ConnAddress, ConnectionFacts, QueueRules, Request, SessionProbe, SessionRules,
+    SessionTerms, SessionUpdate,
+};
+use crate::replicated::wait::{AfterCommit, PendingClaimRelease};
+use crate::routes::split_shared_filter;
 use crate::subscription::Options;
 
-/// Milliseconds for which a CONNECT may take the session from a connection that it did not know of. After that the other one is
-/// likely the newer, unless only a disk is slow.
+/// Milliseconds for which a CONNECT may retry to take the session from a connection that it did not know of. After that, the
+/// other connection is probably the newer one, unless the delay comes only from a slow disk.
 const RETRY_MS: u64 = 1_000;
 
 impl Client {
-    pub(super) fn terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Terms<'a> {
+    pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionTerms<'a> {
         let (info, zone) = (&self.info, &self.zone);
-        let mut facts = Facts {
+        let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
             clean_start: info.clean_start,
@@ -39,7 +43,7 @@ impl Client {
             listener: &info.listener.id,
             zone: &zone.name,
             username: self.username(),
-            mount: self.mount(),
+            mount: self.mountpoint(),
             window: match &self.state {
                 State::Attaching(attaching) if zone.mqueue_priorities.is_empty() => attaching.window,
                 _ => 0,
@@ -52,41 +56,52 @@ impl Client {
                 _ => Default::default(),
             },
         };
-        let mut rules =
-            Rules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
-        QueueRules::of(zone).set_in(&mut rules, &mut facts);
+        let mut rules = SessionRules {
+            expiry: self.expiry,
+            queue_max: 0,
+            keeps_qos0: false,
+            upgrades_qos: zone.upgrade_qos,
+        };
+        QueueRules::from_zone(zone).write_into(&mut rules, &mut facts);
         codec::put(buffer, &facts);
-        Terms { id: &self.id, rules, facts: Raw(buffer) }
+        SessionTerms { id: &self.id, rules, facts: Raw(buffer) }
     }
 }
 
 impl Shard {
     /// True if the cluster has replicated sessions, or is about to.
     #[inline]
-    pub fn has_log(&self) -> bool {
-        self.outbox.mode != Mode::Off
+    pub fn has_raft_log(&self) -> bool {
+        self.outbox.mode != ReplicaMode::Off
     }
 
-    /// False for a clean session that has no replicated one to end.
+    /// True if a CONNECT has to ask the Raft log. It is false for a clean session that has no replicated session to end.
     #[inline]
-    pub(super) fn needs_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
+    pub(super) fn needs_raft_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
         pending.expiry_secs() > 0
             || fx.pressure() >= Pressure::Admission
-            || self.outbox.may_know(&pending.info.client_id)
+            || self.outbox.may_have_session_or_will(&pending.info.client_id)
     }
 
-    /// Lets a connection wait for the Raft log. Its client is in the directory, without a session.
-    pub(super) fn ask_log(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+    /// Makes a connection wait for its session from the Raft log. Its client is already in the directory, without a session.
+    pub(super) fn request_replicated_session(
+        &mut self,
+        slot: u32,
+        pending: PendingConn,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         fx.pause(pending.conn);
         self.clients.bind(pending.conn, slot);
         let client = &mut self.clients[slot];
-        (client.info, client.zone) = (pending.info(fx.epoch()), Arc::clone(&pending.info.zone));
-        (client.names, client.expiry) = (pending.names().map(Box::new), pending.expiry_secs());
-        client.will = pending.will(client.mount(), fx.epoch()).map(Box::new);
-        let probe = if fx.pressure() >= Pressure::Admission { Probe::Queue } else { Probe::Session };
+        (client.info, client.zone) = (pending.latest_connection(fx.epoch()), Arc::clone(&pending.info.zone));
+        (client.names, client.expiry) = (pending.login_attributes().map(Box::new), pending.expiry_secs());
+        client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
+        let probe =
+            if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         let restriction = client.restriction(self.settings.session_owner);
-        client.state = State::Attaching(Box::new(Attaching {
+        client.state = State::Attaching(Box::new(AttachingSession {
             waiting,
             serial: 0,
             since: now,
@@ -94,143 +109,154 @@ impl Shard {
             probe,
             restriction,
         }));
-        if probe == Probe::Session && (self.outbox.wants(client) || self.outbox.is_released(&client.id)) {
-            return self.attach(slot, now, fx);
+        if probe == SessionProbe::Session
+            && (self.outbox.should_replicate(client) || self.outbox.has_pending_release(&client.id))
+        {
+            return self.send_attach_request(slot, now, fx);
         }
-        let address = self.new_address(slot);
-        self.outbox.probe(address, Arc::clone(&self.clients[slot].id), probe);
+        let address = self.new_attach_address(slot);
+        self.outbox.push_probe(address, Arc::clone(&self.clients[slot].id), probe);
     }
 
-    fn new_address(&mut self, slot: u32) -> Address {
+    fn new_attach_address(&mut self, slot: u32) -> ConnAddress {
         let serial = self.clients.next_serial();
         if let State::Attaching(attaching) = &mut self.clients[slot].state {
             attaching.serial = serial;
         }
-        Address { shard: self.subscriptions.destination.number(), slot, serial }
+        ConnAddress { shard: self.subscriptions.destination.number(), slot, serial }
     }
 
-    pub(super) fn attach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.outbox.is_full() {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
-        let (address, will) = (self.new_address(slot), self.will_for_log(slot, now, fx));
+        let (address, will) = (self.new_attach_address(slot), self.will_for_log(slot, now, fx));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
-        let (clean_start, creates) = (client.info.clean_start, self.outbox.wants(client));
-        self.outbox.request(&Request::Attach(Attach {
+        let (clean_start, creates) = (client.info.clean_start, self.outbox.should_replicate(client));
+        self.outbox.push_request(&Request::Attach(AttachRequest {
             address,
-            terms: client.terms(&mut buffer),
+            terms: client.session_terms(&mut buffer),
             clean_start,
             creates,
             will,
         }));
-        self.wait_for_log(slot, address.serial, Then::Attach, now);
+        self.wait_for_log(slot, address.serial, AfterCommit::Attach, now);
     }
 
-    /// The client that waits for the answer with this serial number.
-    pub(super) fn attaching(&mut self, slot: u32, serial: u64) -> Option<&mut Attaching> {
+    /// The state of the client in `slot`, if it waits for the Raft log's answer with this serial number.
+    pub(super) fn attaching_state(&mut self, slot: u32, serial: u64) -> Option<&mut AttachingSession> {
         match &mut self.clients.get_mut(slot)?.state {
             State::Attaching(attaching) if attaching.serial == serial => Some(attaching),
             _ => None,
         }
     }
 
-    /// True if connections wait for [`Shard::open_next`].
-    pub fn has_unopened(&self) -> bool {
+    /// True if connections wait for [`Shard::open_next_session`].
+    pub fn has_unopened_sessions(&self) -> bool {
         !self.outbox.unopened.is_empty()
     }
 
-    /// Gives one connection the session that the Raft log has attached for it. Returns false if none waits. One sync may confirm thousands
-    /// of CONNECTs, so the driver decides how many of them a turn takes.
-    pub fn open_next(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+    /// Gives one connection the session that the Raft log has attached for it. Returns false if no connection waits. One
+    /// disk sync may commit thousands of CONNECTs, so the driver decides how many of them it opens in one turn.
+    pub fn open_next_session(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(&serial) = self.outbox.unopened.keys().next() else { return false };
-        self.open_now(serial, now, fx);
+        self.open_session_by_serial(serial, now, fx);
         true
     }
 
-    pub(super) fn open_now(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
-        if let Some(Unopened { slot, mut attached, items }) = self.outbox.unopened.remove(&serial) {
-            // The items count as backlog until they are delivered. Otherwise live messages of QoS 0 would stop waiting for them.
+    pub(super) fn open_session_by_serial(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(UnopenedSession { slot, mut attached, items }) = self.outbox.unopened.remove(&serial) {
+            // The items count as backlog until they are delivered. Otherwise new QoS 0 messages, which bypass the Raft log,
+            // would overtake them.
             let backlog = attached.backlog;
             attached.backlog.len += items.len() as u64;
-            self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
+            self.on_attach_answer(slot, serial, AttachAnswer::Attached(attached), now, fx);
             self.outbox
                 .attachment(slot)
                 .into_iter()
                 .filter(|own| own.serial == serial)
                 .for_each(|own| own.backlog = backlog);
-            items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
-            self.feed_touched(fx);
+            items.into_iter().for_each(|item| self.deliver_from_raft_log(slot, serial, item, fx));
+            self.feed_touched_mailboxes(fx);
         }
     }
 
-    pub(super) fn log_answered(
+    pub(super) fn on_attach_answer(
         &mut self,
         slot: u32,
         serial: u64,
-        answer: Answer,
+        answer: AttachAnswer,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if let (&Answer::AskAgain { rival_at }, Some(&mut Attaching { waiting: Some(_), since, .. })) =
-            (&answer, self.attaching(slot, serial))
+        if let (
+            &AttachAnswer::AskAgain { rival_at },
+            Some(&mut AttachingSession { waiting: Some(_), since, .. }),
+        ) = (&answer, self.attaching_state(slot, serial))
             && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
         {
-            return self.attach(slot, now, fx);
+            return self.send_attach_request(slot, now, fx);
         }
-        let mut attaching = self.attaching(slot, serial);
-        if let (Answer::NoSession, Some(Attaching { probe: Probe::Queue, .. })) = (&answer, &attaching) {
+        let mut attaching = self.attaching_state(slot, serial);
+        if let (AttachAnswer::NoSession, Some(AttachingSession { probe: SessionProbe::Queue, .. })) =
+            (&answer, &attaching)
+        {
             return self.give_up_attaching(slot, Reason::ServerBusy, fx);
         }
-        if let (Answer::Foreign, Some(_)) = (&answer, &attaching) {
+        if let (AttachAnswer::Foreign, Some(_)) = (&answer, &attaching) {
             return self.give_up_attaching(slot, super::ownership::REFUSAL, fx);
         }
         let waiting = attaching
             .as_mut()
-            .and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain { .. })));
+            .and_then(|a| a.waiting.take_if(|_| !matches!(answer, AttachAnswer::AskAgain { .. })));
         let Some(WaitingConn { pending, .. }) = waiting else {
             if attaching.is_some() {
                 self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
             }
-            if let Answer::Attached(attached) = answer {
-                let detach = Change::Detach { sent: attached.sent, expiry: attached.expiry, will: None };
-                self.outbox.request(&Request::Session(attached.handle, detach));
+            if let AttachAnswer::Attached(attached) = answer {
+                let detach =
+                    SessionUpdate::Detach { sent: attached.sent, expiry: attached.expiry, will: None };
+                self.outbox.push_request(&Request::Session(attached.handle, detach));
             }
             return;
         };
         fx.resume(pending.conn);
         let is_present = match answer {
-            Answer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
-            Answer::NoSession | Answer::AskAgain { .. } | Answer::Foreign => {
-                self.open(slot, &pending, None, now, fx);
+            AttachAnswer::Attached(attached) => {
+                self.open_attached(slot, serial, &pending, *attached, now, fx)
+            }
+            AttachAnswer::NoSession | AttachAnswer::AskAgain { .. } | AttachAnswer::Foreign => {
+                self.open_connection(slot, &pending, None, now, fx);
                 false
             }
         };
         *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
-        self.welcome(slot, &pending, is_present, now, fx);
+        self.complete_connect(slot, &pending, is_present, now, fx);
     }
 
-    /// True if this node has been in touch with the others since a CONNECT came. The claim of a newer one would have ended it.
-    /// A node that is alone has lost the connections of the other one, so its own CONNECT is the only one. Otherwise the clocks
-    /// decide, as they do between claims: `rival_at` is the time of the CONNECT that has got the session meanwhile.
+    /// True if a waiting CONNECT is still the newest of its client id. That holds if this node has reached all others since,
+    /// as a newer claim would have ended it. It also holds if this node runs alone, as the other node's connections are
+    /// lost. Otherwise the clocks decide, as between claims: `rival_at` is the time of the CONNECT that has got the session
+    /// meanwhile.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
-        let may_wait = self.may_wait(self.clients[slot].zone.session_quorum_wait, since, now);
-        let is_steady = self.outbox.mode == Mode::Ready && self.outbox.disturbed_at < since;
-        let is_in_touch = is_steady && self.settings.registry && !self.registry.is_cut();
+        let may_wait = self.may_wait_for_log(self.clients[slot].zone.session_quorum_wait, since, now);
+        let is_steady = self.outbox.mode == ReplicaMode::Ready && self.outbox.disturbed_at < since;
+        let is_in_touch = is_steady && self.settings.registry && !self.registry.has_unreachable_peer();
         let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
         may_wait && (is_in_touch || self.outbox.patience.is_alone() || is_later)
     }
 
-    /// Returns whether the session existed before.
+    /// Opens the session that the Raft log has attached. Returns true if the session existed before.
     fn open_attached(
         &mut self,
         slot: u32,
         serial: u64,
         pending: &PendingConn,
-        attached: Attached,
+        attached: AttachedSession,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let Attached {
+        let AttachedSession {
             handle,
             is_present,
             created_at,
@@ -243,8 +269,8 @@ impl Shard {
             late_until,
             ..
         } = attached;
-        let inflight = Inflight::from_parts(Default::default(), awaiting_rel);
-        self.open(slot, pending, Some(inflight), now, fx);
+        let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
+        self.open_connection(slot, pending, Some(inflight), now, fx);
         let attachment = Attachment {
             handle,
             serial,
@@ -265,7 +291,8 @@ impl Shard {
         if late_until > 0
             && let Some(feed) = self.outbox.open_feed(slot)
         {
-            // After the loss of a node the whole window counts as sent, although only its beginning can have been.
+            // After the loss of a node the whole window counts as sent, although only its first messages can really have
+            // been sent.
             feed.tried_until =
                 window.get(usize::from(pending.inflight_max())).map_or(sent, |item| item.position);
             feed.has_pubrels = window.iter().any(|item| item.stored.is_none());
@@ -274,21 +301,22 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
-        // Any message of the backlog may be a will. It also has the QoS 0 of the absence, so new ones wait for it in any case if they are many.
+        // Any backlog message may be a will. The backlog also has the offline QoS 0 messages, so if those are many, new ones
+        // wait for it anyway.
         if backlog.len > 0 && client.zone.mqueue_store_qos0 {
-            client.mailbox.note_logged_will(ANY_CLIENT, sent..backlog.end);
-            client.mailbox.set_elsewhere(backlog.len as usize, false);
+            client.mailbox.record_replicated_will(ANY_CLIENT, sent..backlog.end);
+            client.mailbox.set_raft_log_backlog(backlog.len as usize, false);
         }
         let mut is_announced = false;
         for s in &subscriptions {
-            let (group, filter) =
-                shared(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
+            let (group, filter) = split_shared_filter(&s.filter)
+                .map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
             is_announced |= self
                 .subscriptions
                 .add(slot, client, group, filter, Options::unpack(s.options), fx)
                 .is_announced;
         }
-        self.keep_exclusive(
+        self.reclaim_exclusive_filters(
             slot,
             subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
             fx,
@@ -304,33 +332,34 @@ impl Shard {
     pub(super) fn give_up_attaching(&mut self, slot: u32, reason: Reason, fx: &mut impl Effects) {
         let mut client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
-        if let Some(waiting) = client.waiting_mut().and_then(Option::take) {
+        if let Some(waiting) = client.waiting_conn_mut().and_then(Option::take) {
             self.refuse_waiting(waiting, reason, fx);
         }
     }
 
-    /// Gives the session of a client back whose connection has ended.
-    pub(super) fn detach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Hands the session of a client whose connection has ended back to the Raft log.
+    pub(super) fn detach_replicated_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let (will, expiry) = (self.will_for_log(slot, now, fx), self.clients[slot].expiry);
         if let Some(Attachment { handle, sent, .. }) = self.outbox.set_attachment(slot, None) {
-            self.outbox.request(&Request::Session(handle, Change::Detach { sent, expiry, will }));
+            self.outbox.push_request(&Request::Session(handle, SessionUpdate::Detach { sent, expiry, will }));
         }
-        self.leave_to_log(slot, now, fx);
+        self.remove_replicated_client(slot, now, fx);
     }
 
     /// Forgets a client whose session is in the Raft log. Its id stays claimed until the Raft log has all requests so far:
     /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
-    pub(super) fn leave_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
+    pub(super) fn remove_replicated_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
         let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
         let release = self.outbox.releasing.entry(Arc::clone(&id)).or_default();
         (release.serial, release.asks_log) = (serial, true);
-        self.wait_for_log(slot, serial, Then::Release(id), now);
+        self.wait_for_log(slot, serial, AfterCommit::Release(id), now);
         self.remove_client(slot, fx)
     }
 
-    /// Tells a node that there is no session in memory, when the Raft log knows what this shard knew of it.
+    /// Tells a node that there is no session in memory here, once the Raft log has committed this shard's requests for the
+    /// session.
     pub(super) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
-        // The new connection has to wait for the end of an election anyway.
+        // Waiting for the commit costs nothing during an election, as the new connection has to wait for its end anyway.
         let expects_commit = self.outbox.is_ready() || self.outbox.patience.reaches_quorum();
         match self.outbox.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),
@@ -339,7 +368,10 @@ impl Shard {
     }
 
     pub(super) fn release_claim(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
-        let Some(Release { serial: last, requests, .. }) = self.outbox.releasing.get_mut(id) else { return };
+        let Some(PendingClaimRelease { serial: last, requests, .. }) = self.outbox.releasing.get_mut(id)
+        else {
+            return;
+        };
         requests.drain(..).for_each(|request| request.refuse(id, fx));
         if *last == serial && self.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
             self.claim(id, None, fx);

@@ -1,37 +1,37 @@
-//! Bursts: many messages of one client to one topic, one behind the other. All subscribers get all of them, and every decision
-//! for the first message holds for the others.
+//! A *burst* is a sequence of consecutive messages from one client to one topic. All subscribers get all of them, and every
+//! decision for the first message also applies to the others.
 
-use mqtt::session::{AckTicket, Burst, BurstLimits, EncodeCache, Published, Topic, packet_bytes_max};
+use mqtt::session::{AcceptedPublish, AckTicket, Burst, BurstLimits, EncodeCache, Topic, packet_bytes_max};
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::deliver::{OUTPUT_HIGH_BYTES, Origin, granted};
-use super::dispatch::{Marks, Recipients};
-use super::{Input, Shard};
+use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES, delivery_qos};
+use super::dispatch::{DispatchMetadata, Recipients};
+use super::{PacketInput, Shard};
 use crate::access::Operation;
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::event::EventKind;
-use crate::frame::{self, Frame, Head, Publication, Reach};
+use crate::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
 use crate::routes::Destination;
 use crate::subscription::Target;
 use crate::targets::{RouteCache, Targets};
 
-/// Deliveries of one burst, at most: other clients have to be served too.
+/// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;
-/// Bytes of topics and client ids of one burst in the Raft log, where each message has its own.
+/// Maximum bytes of topics and client ids that one burst writes to the Raft log, where each message repeats them.
 const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 
 impl Shard {
-    /// A PUBLISH and the messages behind it, if there are any that can be handled with it. `message` has the topic with
-    /// its mountpoint; `targets` become its targets.
-    pub(super) fn burst_of<'a>(
+    /// Returns the burst of a PUBLISH and the packets after it, if any can be handled together with it. `message` has the
+    /// topic with its mountpoint. `targets` is updated to the targets of that topic.
+    pub(super) fn detect_burst<'a>(
         &mut self,
         slot: u32,
-        published: &'a Published<'_>,
+        published: &'a AcceptedPublish<'_>,
         message: &MessageRef<'_>,
-        input: Input<'a>,
+        input: PacketInput<'a>,
         RouteCache { targets, trail, .. }: &mut RouteCache,
         fx: &impl Effects,
     ) -> Option<Burst<'a>> {
@@ -42,37 +42,40 @@ impl Shard {
         let is_plain =
             published.properties.is_empty() && published.expiry.is_none() && !text.starts_with('$');
         let client = &self.clients[slot];
-        let is_short = fx.pressure() >= Pressure::Shed || !fx.may_read();
+        let is_short = fx.pressure() >= Pressure::Shed || !fx.accepts_client_messages();
         let is_replaced = !std::ptr::eq(message.payload, published.payload);
         if !is_plain || is_replaced || client.zone.has_routing_quota() || is_short {
             return None;
         }
         let is_answered = published.qos > QoS::AtMostOnce;
         let State::Connected { session, .. } = &client.state else { return None };
-        // Answers leave in order, and only those that wait for the Raft log can queue up behind others.
+        // Acknowledgements are sent in order, and only acknowledgements that wait for the Raft log can queue up behind
+        // others.
         let is_behind_others = is_answered && session.has_pending_acks();
-        if is_behind_others && !self.has_log() {
+        if is_behind_others && !self.has_raft_log() {
             return None;
         }
         let topic = message.topic;
-        self.look_up(targets, topic, fx);
-        // An observed client may get these messages on any node, and they would all have the same time.
-        if targets.is_observed || self.wants(EventKind::AclChecked) {
+        self.look_up_targets(targets, topic, fx);
+        // No burst if observers watch: an observed client on any node may get these messages, and they would all have the
+        // same time.
+        if targets.is_observed || self.wants_event(EventKind::AclChecked) {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if is_answered && targets.has_log {
-            count_max = count_max.min(self.capacity_in_log(slot, topic, targets));
+            count_max = count_max.min(self.raft_burst_capacity(slot, topic, targets));
         } else if is_behind_others
             || (targets.has_log
-                && (targets.destinations.contains(&Destination::LOG) || trail.may_have(topic)))
+                && (targets.destinations.contains(&Destination::LOG) || trail.may_have_topic(topic)))
         {
             return None;
         }
-        if is_answered && targets.out_of_reach().next().is_some() {
+        if is_answered && targets.unreachable_nodes().next().is_some() {
             return None;
         }
-        // The publisher gets its own messages one by one: each behind its answer, or in turn with the members of groups.
+        // No burst if the publisher gets its own messages: each must follow its acknowledgement, or alternate with the
+        // members of groups.
         if (is_answered || !targets.groups.is_empty()) && targets.own.iter().any(|t| t.is_session(slot)) {
             return None;
         }
@@ -84,13 +87,15 @@ impl Shard {
         (burst.count() > 1).then_some(burst)
     }
 
-    /// The most messages of a burst with QoS 1 that [`Shard::log_burst`] takes.
+    /// Maximum number of messages of a QoS 1 burst that [`Shard::log_burst`] accepts now.
     #[inline(never)]
-    fn capacity_in_log(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
+    fn raft_burst_capacity(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
         let client = &self.clients[slot];
         match &client.state {
             State::Connected { session, .. }
-                if self.has_log() && self.outbox.refusal(topic).is_none() && targets.groups.is_empty() =>
+                if self.has_raft_log()
+                    && self.outbox.refusal_reason(topic).is_none()
+                    && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
                 let by_weight = self.outbox.capacity_for(self.outbox.weight_of(topic));
@@ -100,8 +105,8 @@ impl Shard {
         }
     }
 
-    /// Gives a burst to all subscribers of its topic but the Raft log. `first`: its first message, from which the others differ in
-    /// the payload.
+    /// Gives a burst to all subscribers of its topic except the Raft log. `first` is its first message, from which the
+    /// others differ only in the payload.
     pub(super) fn publish_burst(
         &mut self,
         from: u32,
@@ -112,7 +117,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Recipients {
         let count = burst.count() as u64;
-        // The first one has been counted.
+        // The first message has already been counted.
         let others = count - 1;
         self.permissions.count_allowed(&self.clients[from], Operation::PUBLISH, others, &mut self.stats);
         self.count_published(from, first.qos, others);
@@ -122,27 +127,28 @@ impl Shard {
         let mut recipients = Recipients::default();
         let targets = &mut routes.targets;
         if targets.is_empty() {
-            self.dropped_many(Some(from), burst.count(), DropReason::NoSubscribers, fx);
+            self.record_drops(Some(from), burst.count(), DropReason::NoSubscribers, fx);
             return recipients;
         }
         if !targets.groups.is_empty() {
-            // The members of a group take turns.
+            // Dispatch the messages one by one, as the members of a shared group take turns.
             for payload in burst.payloads() {
                 cache.begin_burst_message(payload);
                 let message = MessageRef { payload, ..*first };
-                recipients = self.dispatch_to(&message, cache, Some(from), Marks::default(), routes, fx);
+                recipients =
+                    self.dispatch_to(&message, cache, Some(from), DispatchMetadata::default(), routes, fx);
             }
             return recipients;
         }
         recipients.count = targets.own.len() + targets.destinations.len();
-        let publication = self.publications.next_run(count);
+        let publication = self.publications.reserve_ids(count);
         self.deliver_burst(burst, (publication, first), Some(from), cache, targets, fx);
         self.forward_burst(burst, (publication, first), &targets.destinations, fx);
         recipients
     }
 
-    /// Takes a burst from another destination. See [`Shard::forwarded`].
-    pub(super) fn burst_forwarded(
+    /// Takes a burst from another destination. See [`Shard::receive_forwarded`].
+    pub(super) fn on_forwarded_burst(
         &mut self,
         from: Destination,
         frame: &Frame<'_>,
@@ -158,10 +164,10 @@ impl Shard {
             return;
         };
         let first = frame.head.publication;
-        self.publications.note(nth(first, burst.count() - 1), fx.epoch().0 / 1000);
+        self.publications.record_arrival(nth_publication_id(first, burst.count() - 1), fx.epoch().0 / 1000);
         let mut routes = self.targets.relayed.take().unwrap_or_default();
-        let mut cache = self.take_cache();
-        self.look_up(&mut routes.targets, message.topic, fx);
+        let mut cache = self.take_encode_cache();
+        self.look_up_targets(&mut routes.targets, message.topic, fx);
         if routes.targets.is_observed && self.is_watched(None, Some(message)) {
             burst
                 .payloads()
@@ -186,24 +192,25 @@ impl Shard {
     fn deliver_burst(
         &mut self,
         burst: &Burst<'_>,
-        first: (Publication, &MessageRef<'_>),
+        first: (PublicationId, &MessageRef<'_>),
         from: Option<u32>,
         cache: &mut EncodeCache,
         targets: &mut Targets,
         fx: &mut impl Effects,
     ) {
-        // A client that gets each message twice gets both before the next message.
-        let may_be_whole = !targets.is_any_twice();
+        // A client with two matching subscriptions must get both copies of a message before the next message.
+        let may_be_whole = !targets.has_duplicate_session();
         cache.begin_burst();
         cache.expect_receivers(targets.own.len());
         let mut single = std::mem::take(&mut self.buffers.single);
         single.clear();
         for target in &targets.own {
-            let is_unwanted = target.options().no_local && self.is_own(target.session(), first.1, from);
+            let is_unwanted =
+                target.options().no_local && self.is_own_message(target.session(), first.1, from);
             // A session from another node may have had some of the messages there.
-            let may_be_whole = may_be_whole && !is_unwanted && !self.dedup.knows(target.session());
+            let may_be_whole = may_be_whole && !is_unwanted && !self.dedup.has_history(target.session());
             let is_watched = targets.is_observed && self.is_watched(Some(target.session()), Some(first.1));
-            if !may_be_whole || is_watched || !self.deliver_whole(*target, burst, first.1, cache, fx) {
+            if !may_be_whole || is_watched || !self.deliver_whole_burst(*target, burst, first.1, cache, fx) {
                 single.push(*target);
             }
         }
@@ -211,8 +218,8 @@ impl Shard {
         for (n, payload) in burst.payloads().take(count).enumerate() {
             let message = MessageRef { payload, ..*first.1 };
             cache.begin_burst_message(payload);
-            let origin = Origin {
-                publication: nth(first.0, n),
+            let origin = MessageOrigin {
+                publication: nth_publication_id(first.0, n),
                 from,
                 is_observed: targets.is_observed,
                 is_ordered: false,
@@ -228,7 +235,7 @@ impl Shard {
     fn forward_burst(
         &mut self,
         burst: &Burst<'_>,
-        (publication, message): (Publication, &MessageRef<'_>),
+        (publication, message): (PublicationId, &MessageRef<'_>),
         destinations: &[Destination],
         fx: &mut impl Effects,
     ) {
@@ -236,11 +243,16 @@ impl Shard {
         if destinations.clone().next().is_none() {
             return;
         }
-        let head =
-            Head { publication, reach: Reach::Everyone, retained: None, is_burst: true, is_ordered: false };
+        let head = FrameHeader {
+            publication,
+            reach: FrameRecipients::Everyone,
+            retained: None,
+            is_burst: true,
+            is_ordered: false,
+        };
         let mut bytes = std::mem::take(&mut self.buffers.frame);
-        frame::begin(&mut bytes, head);
-        // The payload is at the end of an encoded message, so the burst can follow the head.
+        frame::write_header(&mut bytes, head);
+        // The payload is the last part of an encoded message, so the burst can directly follow the encoded header.
         message.encode_head(&mut bytes);
         let packets = burst.write(message.topic, &mut bytes);
         for destination in destinations.clone() {
@@ -252,7 +264,7 @@ impl Shard {
     }
 
     /// Puts a burst into the output of a client as a whole. Returns false if that is not possible; nothing has changed then.
-    fn deliver_whole(
+    fn deliver_whole_burst(
         &mut self,
         target: Target,
         burst: &Burst<'_>,
@@ -262,8 +274,8 @@ impl Shard {
     ) -> bool {
         let options = target.options();
         let Some(client) = self.clients.get_mut(target.session()) else { return false };
-        if client.is_replicated && granted(options.qos, first.qos, &client.zone) > 0 {
-            // It comes through the Raft log.
+        if client.is_replicated && delivery_qos(options.qos, first.qos, &client.zone) > 0 {
+            // This client gets the messages through the Raft log.
             return !self.outbox.holds_live_copies();
         }
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)
@@ -276,12 +288,12 @@ impl Shard {
             return false;
         }
         let out = fx.out(*conn);
-        let is_slow = out.len() + burst.length() > OUTPUT_HIGH_BYTES;
+        let is_slow = out.len() + burst.total_bytes() > OUTPUT_HIGH_BYTES;
         if is_slow || !session.deliver_burst(burst, first.topic, cache, out) {
             return false;
         }
         let count = burst.count() as u64;
-        client.info.counts.sent_qos0(count);
+        client.info.counts.count_sent_qos0(count);
         self.stats.messages_delivered += count;
         self.stats.messages_sent += count;
         self.stats.packets_sent += count;
@@ -291,7 +303,7 @@ impl Shard {
     }
 }
 
-/// The publication of the n-th message of a burst.
-fn nth(first: Publication, n: usize) -> Publication {
-    Publication(first.0.wrapping_add(n as u64))
+/// The publication id of the n-th message of a burst.
+fn nth_publication_id(first: PublicationId, n: usize) -> PublicationId {
+    PublicationId(first.0.wrapping_add(n as u64))
 }

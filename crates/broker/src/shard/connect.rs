@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use mqtt::packet::Connect;
-use mqtt::session::{Inflight, refuse};
+use mqtt::session::{InflightState, refuse_connect};
 use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::events::report_connack;
-use crate::client::{Client, ConnId, Info, State};
+use crate::client::{Client, ConnId, LatestConnection, State};
 use crate::effects::{Effects, Pressure};
-use crate::event::{Cause, Event, EventKind, Profile, SessionChange};
-use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, acceptable};
+use crate::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
+use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, validate_connect};
 use crate::timers;
 
 impl Shard {
-    /// Takes the CONNECT of a client whose login is good.
+    /// Handles the CONNECT of a client that has passed authentication.
     pub fn connect(
         &mut self,
         conn: ConnId,
@@ -26,16 +26,16 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.count_connect();
-        if let Err(reason) = acceptable(connect, &info) {
-            return self.refuse(conn, connect, &info, reason, fx);
+        if let Err(reason) = validate_connect(connect, &info) {
+            return self.refuse_connect(conn, connect, &info, reason, fx);
         }
         if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
-            return self.refuse(conn, connect, &info, Reason::ServerBusy, fx);
+            return self.refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
         }
         if let Some(id) = info.grant.as_ref().and_then(|grant| grant.acts_as.clone()) {
             self.acting_ids.insert(id);
         }
-        let checks_owner = self.checks_owner(&info, connect.clean_start);
+        let checks_owner = self.needs_owner_check(&info, connect.clean_start);
         let pending = PendingConn::new(conn, connect, info);
         if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
     }
@@ -46,24 +46,25 @@ impl Shard {
         match self.clients.find(&pending.info.client_id) {
             Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {
-                let since = fx.stamp();
-                self.connect_unknown(pending, since, now, fx);
+                let since = fx.next_stamp();
+                self.connect_unknown_client(pending, since, now, fx);
             }
         }
     }
 
-    /// While memory is short, only clients with messages are admitted: they free it. The Raft log is asked later.
+    /// True if the client may have queued messages. While memory is short only such clients are admitted, as they free
+    /// memory by reading.
     #[cold]
     fn may_have_queue(&self, client_id: &str) -> bool {
         match self.clients.find(client_id).map(|slot| &self.clients[slot]) {
             Some(client) if client.is_here() && !client.is_replicated => client.kept_bytes() > 0,
             Some(_) => true,
-            None => self.has_log() || self.registry.owner(client_id).is_some(),
+            None => self.has_raft_log() || self.registry.owner(client_id).is_some(),
         }
     }
 
     /// Counts a client that the driver has refused for this reason.
-    pub fn was_denied(&mut self, reason: Reason) {
+    pub fn count_denied_connect(&mut self, reason: Reason) {
         self.count_connect();
         self.count_refused();
         if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized | Reason::Banned) {
@@ -72,22 +73,27 @@ impl Shard {
         }
     }
 
-    /// The client id is known here: an older connection ends, and its session goes on or ends.
+    /// Handles a CONNECT for a client id that this shard has: an older connection ends, and its session is resumed or
+    /// discarded.
     pub(super) fn connect_known(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         match self.clients[slot].state {
-            State::Fetching(_) => return self.wait_for_fetched(slot, pending, now, fx),
+            State::Fetching(_) => return self.wait_for_incoming_session(slot, pending, now, fx),
             State::Leaving(_) => return self.wait_for_leaving(slot, pending, fx),
             State::Adopting(_) => return self.wait_for_adoption(slot, pending, fx),
             State::Connected { .. } | State::Attaching(_) => {
-                let cause = if pending.clean_start { Cause::Discarded } else { Cause::TakenOver };
-                self.displace(slot, cause, now, fx);
+                let cause = if pending.clean_start {
+                    ConnectionEndCause::Discarded
+                } else {
+                    ConnectionEndCause::TakenOver
+                };
+                self.close_taken_over(slot, cause, now, fx);
             }
             State::Disconnected(_) => {}
         }
         // A session that does not outlive its connection has ended.
         let Some(slot) = self.clients.find(&pending.info.client_id) else {
-            let since = fx.stamp();
-            return self.connect_unknown(pending, since, now, fx);
+            let since = fx.next_stamp();
+            return self.connect_unknown_client(pending, since, now, fx);
         };
         let client = &mut self.clients[slot];
         let newer = self.registry.reconnected_to(&client.id, client.stamp);
@@ -95,29 +101,30 @@ impl Shard {
         let request = newer
             .and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
         if newer.is_some() && request.is_none() {
-            return self.replace_outdated(slot, pending, now, fx);
+            return self.replace_outdated_session(slot, pending, now, fx);
         }
         let id = Arc::clone(&client.id);
         if pending.clean_start {
             self.discard_session(slot, now, fx);
-            let since = fx.stamp();
-            self.connect_unknown(pending, since, now, fx);
+            let since = fx.next_stamp();
+            self.connect_unknown_client(pending, since, now, fx);
         } else {
             self.resume_session(slot, pending, now, fx);
         }
         if let Some(request) = request {
-            self.decline(id, request, now, fx);
+            self.decline_session_request(id, request, now, fx);
         }
     }
 
-    /// The client has been on another node since: its session is there, and the one here was left behind by a network split.
-    fn replace_outdated(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+    /// Replaces a session that a network split has left behind here. The client has since been on another node, which has
+    /// its session.
+    fn replace_outdated_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let id = Arc::clone(&client.id);
-        let messages = if pending.clean_start { Vec::new() } else { client.plain_messages() };
+        let messages = if pending.clean_start { Vec::new() } else { client.non_shared_messages() };
         self.discard_session(slot, now, fx);
-        let since = fx.stamp();
-        self.connect_unknown(pending, since, now, fx);
+        let since = fx.next_stamp();
+        self.connect_unknown_client(pending, since, now, fx);
         if let Some(slot) = self.clients.find(&id) {
             self.dedup.keep_in_doubt(slot, messages);
         }
@@ -132,7 +139,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.has_log() && self.needs_log(&pending, fx) {
+        if self.has_raft_log() && self.needs_raft_log(&pending, fx) {
             let slot = self.clients.add(Client::new(
                 id,
                 &pending,
@@ -140,14 +147,14 @@ impl Shard {
                 State::Disconnected(Box::default()),
                 fx.epoch(),
             ));
-            return self.ask_log(slot, pending, now, fx);
+            return self.request_replicated_session(slot, pending, now, fx);
         }
         let conn = pending.conn;
-        let state = State::Connected { conn, session: pending.open_session(Inflight::default(), now) };
+        let state = State::Connected { conn, session: pending.open_session(InflightState::default(), now) };
         let slot = self.clients.add(Client::new(id, &pending, stamp, state, fx.epoch()));
         self.clients.bind(conn, slot);
         self.stats.session_created += 1;
-        self.welcome(slot, &pending, false, now, fx);
+        self.complete_connect(slot, &pending, false, now, fx);
     }
 
     /// Resumes a session that this node has kept.
@@ -157,37 +164,38 @@ impl Shard {
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {
             State::Disconnected(kept) => std::mem::take(&mut kept.inflight),
-            _ => Inflight::default(),
+            _ => InflightState::default(),
         };
         // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
-        self.open(slot, &pending, Some(inflight), now, fx);
+        self.open_connection(slot, &pending, Some(inflight), now, fx);
         self.stats.session_resumed += 1;
-        self.welcome(slot, &pending, true, now, fx);
+        self.complete_connect(slot, &pending, true, now, fx);
     }
 
-    /// Claims the client id again, for a new connection: later than the claims of all other nodes.
+    /// Claims the client id again for a new connection, with a timestamp that is later than the claims of all other nodes.
     pub(super) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        client.stamp = fx.stamp().after(claimed.max(client.stamp));
+        client.stamp = fx.next_stamp().after(claimed.max(client.stamp));
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         self.claim(&id, Some(stamp), fx);
     }
 
-    /// Connects a client that is in the directory. `inflight`: the window of its session; `None`: a new session begins.
-    pub(super) fn open(
+    /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new
+    /// session.
+    pub(super) fn open_connection(
         &mut self,
         slot: u32,
         pending: &PendingConn,
-        inflight: Option<Inflight>,
+        inflight: Option<InflightState>,
         now: Now,
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        let new = pending.info(fx.epoch());
+        let new = pending.latest_connection(fx.epoch());
         let session = if inflight.is_some() { &client.info } else { &new };
         let (created_at, discards_older) = (session.created_at, session.discards_older);
-        client.info = Info { created_at, discards_older, ..new };
+        client.info = LatestConnection { created_at, discards_older, ..new };
         let session = pending.open_session(inflight.unwrap_or_default(), now);
         client.state = State::Connected { conn: pending.conn, session };
         client.zone = Arc::clone(&pending.info.zone);
@@ -195,7 +203,7 @@ impl Shard {
     }
 
     /// Sends the CONNACK and all messages that wait for the client.
-    pub(super) fn welcome(
+    pub(super) fn complete_connect(
         &mut self,
         slot: u32,
         pending: &PendingConn,
@@ -208,10 +216,10 @@ impl Shard {
         let client = &mut self.clients[slot];
         let last_serial = std::mem::replace(&mut client.serial, serial);
         // User name and address may have changed since the last connection.
-        client.names = pending.names().map(Box::new);
+        client.names = pending.login_attributes().map(Box::new);
         client.verdicts = Default::default();
         client.acl_cache = None;
-        client.will = pending.will(client.mount(), epoch).map(Box::new);
+        client.will = pending.will(client.mountpoint(), epoch).map(Box::new);
         self.set_expiry(slot, pending.expiry_secs(), fx);
         if is_present && last_serial == 0 {
             // The session came from another node, whose rules have allowed its subscriptions.
@@ -221,34 +229,34 @@ impl Shard {
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();
         let State::Connected { session, .. } = &mut client.state else { return };
         session.set_mountpoint(mount);
-        pending.connack(session, is_present, client.expiry, fx.out(conn));
-        session.resend(epoch, fx.out(conn));
+        pending.write_connack(session, is_present, client.expiry, fx.out(conn));
+        session.resend_inflight(epoch, fx.out(conn));
         self.subscriptions.set_connected(slot, &client.groups(), true, fx);
-        if self.registry.is_cut() {
-            self.remember_receipts(slot);
-            self.report_move(slot, fx);
+        if self.registry.has_unreachable_peer() {
+            self.track_received_messages(slot);
+            self.report_client_move(slot, fx);
         }
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
-            self.tickets.carry_over(last_serial, serial, session);
-            // The last connection may have ended while its exchanges waited for the disk.
-            if session.inflight() + session.awaiting_rel() > 0 && self.clients[slot].is_stored {
+            self.tickets.move_to_new_connection(last_serial, serial, session);
+            // The previous connection may have ended while its QoS exchanges were still waiting for the disk.
+            if session.inflight_count() + session.awaiting_rel_count() > 0 && self.clients[slot].is_stored {
                 self.store_before_output(slot, fx);
             }
         }
         self.clients.connected += 1;
-        self.note_will(slot);
-        self.note_return(slot, fx);
+        self.schedule_will_copy(slot);
+        self.update_eviction_on_connect(slot, fx);
         if self.outbox.wills.published.contains(&self.clients[slot].id, now) {
-            self.read_when_applied(slot, now, fx);
+            self.pause_until_applied(slot, now, fx);
         }
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
-        self.pump(slot, fx);
+        self.send_queued(slot, fx);
         self.clients[slot].armed = timers::NEVER;
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
         // The CONNACK may be larger than the client accepts.
         self.end_if_closing(slot, conn, now, fx);
-        if self.wants(EventKind::Subscribing) && self.clients.still_connected(slot, serial).is_some() {
+        if self.wants_event(EventKind::Subscribing) && self.clients.conn_with_serial(slot, serial).is_some() {
             self.subscribe_at_connect(slot, conn, now, fx);
         }
     }
@@ -259,13 +267,16 @@ impl Shard {
             if is_present { SessionChange::Resumed } else { SessionChange::Created },
             fx,
         );
-        let connect = pending.connect();
-        fx.event(Event::Connected { client: Profile(&self.clients[slot]), properties: connect.properties });
-        if self.wants(EventKind::Connack) {
+        let connect = pending.connect_packet();
+        fx.report_event(Event::Connected {
+            client: Profile(&self.clients[slot]),
+            properties: connect.properties,
+        });
+        if self.wants_event(EventKind::Connack) {
             report_connack(&connect, &pending.info, Reason::Success, fx);
         }
-        if self.wants(EventKind::Delivered) {
-            self.report_repeated(slot, usize::MAX, fx);
+        if self.wants_event(EventKind::Delivered) {
+            self.report_resent(slot, usize::MAX, fx);
         }
     }
 
@@ -273,10 +284,10 @@ impl Shard {
     pub(super) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
         let pending = waiting.pending;
         self.clients.unbind(pending.conn);
-        self.refuse(pending.conn, &pending.connect(), &pending.info, reason, fx);
+        self.refuse_connect(pending.conn, &pending.connect_packet(), &pending.info, reason, fx);
     }
 
-    fn refuse(
+    fn refuse_connect(
         &mut self,
         conn: ConnId,
         connect: &Connect<'_>,
@@ -284,9 +295,9 @@ impl Shard {
         reason: Reason,
         fx: &mut impl Effects,
     ) {
-        refuse(connect, reason, fx.out(conn));
+        refuse_connect(connect, reason, fx.out(conn));
         self.count_refused();
-        fx.close(conn, Cause::Refused(reason));
+        fx.close(conn, ConnectionEndCause::Refused(reason));
         report_connack(connect, info, reason, fx);
     }
 

@@ -9,27 +9,28 @@ use mqtt::{MessageRef, QoS, Reason};
 use smallvec::SmallVec;
 
 use super::Shard;
-use super::deliver::Origin;
+use super::deliver::MessageOrigin;
 use super::events::report_forwarded;
 use crate::client::{ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::{NextHop, Profile};
-use crate::frame::{self, Head, Reach};
-use crate::groups::{GroupTargets, Pick, Publisher, choose};
+use crate::frame::{self, FrameHeader, FrameRecipients};
+use crate::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
 use crate::routes::Destination;
 use crate::targets::{RouteCache, Targets};
 
-/// Size from which a sibling shard gets a payload by reference. It would make a buffer for the message anyway.
+/// Minimum payload size that a sibling shard gets by reference. The sibling would allocate a buffer for such a message
+/// anyway.
 const SHARED_BYTES_MIN: usize = 2 << 10;
 
-/// Picks of group members at other destinations: the destination, the position of the group, and the member.
-pub(super) type RemotePicks = SmallVec<[(Destination, usize, Pick); 4]>;
+/// Shared-group members that were selected at other destinations: the destination, the index of the group, and the member.
+pub(super) type RemotePicks = SmallVec<[(Destination, usize, MemberSelector); 4]>;
 
-/// The facts about a message that travel with it.
+/// Metadata that travels with a message through the dispatch.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Marks {
-    /// Its stamp, if it is retained.
+pub(super) struct DispatchMetadata {
+    /// The timestamp of the message, if it is retained.
     pub(super) retained: Option<Stamp>,
     pub(super) is_will: bool,
 }
@@ -37,26 +38,26 @@ pub(super) struct Marks {
 /// The recipients of a message.
 #[derive(Default)]
 pub(super) struct Recipients {
-    /// Sessions of this shard, other destinations, and members of groups.
+    /// The number of recipients: sessions of this shard, other destinations, and members of shared groups.
     pub(super) count: usize,
-    /// The client that has published the message subscribes it too. It gets it after the answer.
+    /// True if the publisher also subscribes to the topic. It gets its own message after the acknowledgement.
     pub(super) include_publisher: bool,
-    pub(super) observed: Observed,
+    pub(super) observed: ObserverOutcome,
 }
 
 /// The effect of the observers on the answer to a PUBLISH.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Observed {
+pub(super) enum ObserverOutcome {
     #[default]
     Done,
-    /// It waits for an observer.
+    /// The acknowledgement waits for an observer.
     Held,
-    /// A buffer has not taken its record, and no subscriber gets the message.
+    /// A sink buffer has refused the message's record, so no subscriber gets the message.
     Refused,
 }
 
 impl Recipients {
-    /// The answer to the PUBLISH. A PUBREC does not tell of missing subscribers, as it does not end the exchange.
+    /// The reason code for the PUBLISH. A PUBREC does not report missing subscribers, as it does not end the exchange.
     #[inline(always)]
     pub(super) fn reason(&self, qos: QoS) -> Reason {
         let is_unwanted = self.count == 0 && qos == QoS::AtLeastOnce;
@@ -65,64 +66,65 @@ impl Recipients {
 }
 
 impl Shard {
-    /// Gives a message to all subscribers of its topic but the client `from`, which gets it after the answer.
+    /// Gives a message to all subscribers of its topic except the publisher `from`, which gets it after the acknowledgement.
     pub(super) fn dispatch(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         from: Option<u32>,
-        marks: Marks,
+        marks: DispatchMetadata,
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
         let targets = &mut routes.targets;
-        self.look_up(targets, message.topic, fx);
-        let mut observed = Observed::Done;
+        self.look_up_targets(targets, message.topic, fx);
+        let mut observed = ObserverOutcome::Done;
         if targets.is_observed {
             let has_follow_ups;
             (observed, has_follow_ups) = self.observe_published(from, message, marks.retained.is_some(), fx);
-            if observed == Observed::Refused {
+            if observed == ObserverOutcome::Refused {
                 return Recipients { observed, ..Recipients::default() };
             } else if has_follow_ups {
-                self.look_up(targets, message.topic, fx);
+                self.look_up_targets(targets, message.topic, fx);
             }
         }
         if self.settings.clears_unseen && message.retain && message.payload.is_empty() {
             *targets = Targets::default();
             return Recipients { observed, ..Recipients::default() };
         }
-        if targets.is_empty() || (message.qos == QoS::AtMostOnce && targets.are_only_absent()) {
-            self.dropped(from, message, DropReason::NoSubscribers, fx);
+        if targets.is_empty() || (message.qos == QoS::AtMostOnce && targets.are_all_unreachable()) {
+            self.record_drop(from, message, DropReason::NoSubscribers, fx);
             return Recipients { observed, ..Recipients::default() };
         }
         Recipients { observed, ..self.dispatch_to(message, cache, from, marks, routes, fx) }
     }
 
-    /// Gives a message to targets that were looked up already. There is at least one.
+    /// Gives a message to targets that were already looked up. There must be at least one target.
     pub(super) fn dispatch_to(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         from: Option<u32>,
-        Marks { retained, is_will }: Marks,
+        DispatchMetadata { retained, is_will }: DispatchMetadata,
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
         let is_ordered = match from {
-            Some(_) => routes.targets.has_log && self.follows_trail(message, &mut routes.trail),
+            Some(_) => routes.targets.has_log && self.needs_log_ordering(message, &mut routes.trail),
             None => {
                 is_will
-                    && (message.qos > QoS::AtMostOnce || (routes.targets.has_log && self.may_order(message)))
+                    && (message.qos > QoS::AtMostOnce
+                        || (routes.targets.has_log && self.can_order_through_log(message)))
             }
         };
         let targets = &routes.targets;
-        let publication = self.publications.next();
+        let publication = self.publications.next_id();
         cache.expect_receivers(targets.own.len());
-        // Only acknowledged messages wait for destinations out of reach.
+        // Only QoS 1 and 2 messages are buffered for unreachable destinations.
         let absent = if message.qos > QoS::AtMostOnce { targets.absent.len() } else { 0 };
         let count = targets.own.len() + targets.destinations.len() + absent;
         let mut recipients = Recipients { count, ..Recipients::default() };
-        let origin = Origin { publication, from, is_observed: targets.is_observed, is_ordered };
+        let origin = MessageOrigin { publication, from, is_observed: targets.is_observed, is_ordered };
         for target in &targets.own {
             if from.is_some_and(|slot| target.is_session(slot)) {
                 recipients.include_publisher = true;
@@ -133,17 +135,23 @@ impl Shard {
         // The publisher gets its own copy later.
         routes.trail.is_last_ordered = is_ordered;
         if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 || is_ordered {
-            let head = Head { publication, reach: Reach::Everyone, retained, is_burst: false, is_ordered };
-            recipients.count += self.dispatch_further(message, head, cache, routes, fx);
+            let head = FrameHeader {
+                publication,
+                reach: FrameRecipients::Everyone,
+                retained,
+                is_burst: false,
+                is_ordered,
+            };
+            recipients.count += self.dispatch_groups_and_remote(message, head, cache, routes, fx);
         }
         recipients
     }
 
     /// Gives a message to one member of each shared group, and to other destinations. Returns how many members get it.
-    fn dispatch_further(
+    fn dispatch_groups_and_remote(
         &mut self,
         message: &MessageRef<'_>,
-        head: Head,
+        head: FrameHeader,
         cache: &mut EncodeCache,
         routes: &mut RouteCache,
         fx: &mut impl Effects,
@@ -157,8 +165,8 @@ impl Shard {
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
             let publisher =
-                Publisher { client: message.publisher, topic: message.topic.as_bytes(), token: *token };
-            let Some((candidate, pick)) = choose(group, &publisher, last_picks, &mut self.rng) else {
+                SelectionInput { client: message.publisher, topic: message.topic.as_bytes(), token: *token };
+            let Some((candidate, pick)) = choose_member(group, &publisher, last_picks, &mut self.rng) else {
                 continue;
             };
             if candidate.is_absent && message.qos == QoS::AtMostOnce {
@@ -166,7 +174,7 @@ impl Shard {
             }
             members += 1;
             if (candidate.is_absent || !self.group_backlog.is_empty())
-                && self.waits_for_group(group, &candidate, message, fx)
+                && self.hold_for_group_if_needed(group, &candidate, message, fx)
             {
                 if *is_observed {
                     let hop = if candidate.is_absent { NextHop::AbsentPeer } else { NextHop::Peer };
@@ -196,24 +204,24 @@ impl Shard {
             let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
             self.send_frames((message, cache), head, &all, groups, &picks, fx);
             for destination in absent.iter().filter(|destination| !destination.is_log()) {
-                self.count_queued(*destination, message, fx);
+                self.count_buffered_for_peer(*destination, message, fx);
             }
         }
         members
     }
 
     /// The topic that a PUBLISH of a connection goes to, after its alias, its mountpoint and rewriting.
-    pub fn topic_of(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
-        let client = &self.clients[self.clients.at(conn)?];
+    pub fn effective_topic(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
+        let client = &self.clients[self.clients.slot_of_conn(conn)?];
         let State::Connected { session, .. } = &client.state else { return None };
-        let topic = [client.mount(), session.topic_of(publish)?].concat();
+        let topic = [client.mountpoint(), session.topic_of(publish)?].concat();
         Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))
     }
 
     /// The other destinations to which a message of this topic may be sent.
     pub fn destinations_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Destination; 8]> {
         let mut routes = self.targets.relayed.take().unwrap_or_default();
-        self.look_up(&mut routes.targets, topic, fx);
+        self.look_up_targets(&mut routes.targets, topic, fx);
         let Targets { destinations, groups, .. } = &routes.targets;
         let of_groups = groups.iter().flat_map(|group| &group.candidates).map(|member| member.destination);
         let all = destinations.iter().copied().chain(of_groups).collect();
@@ -225,7 +233,7 @@ impl Shard {
     pub(super) fn send_frames(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),
-        head: Head,
+        head: FrameHeader,
         destinations: &[Destination],
         groups: &[GroupTargets],
         picks: &RemotePicks,
@@ -236,7 +244,7 @@ impl Shard {
         }
         let mut bytes = std::mem::take(&mut self.buffers.frame);
         if picks.is_empty() && message.payload.len() < SHARED_BYTES_MIN {
-            frame::begin(&mut bytes, head);
+            frame::write_header(&mut bytes, head);
             message.encode_head(&mut bytes);
             for destination in destinations {
                 self.send_frame(*destination, [&bytes, message.payload], fx);
@@ -244,8 +252,8 @@ impl Shard {
             self.buffers.frame = bytes;
             return;
         }
-        // A destination with a picked member may just have got a plain subscriber that is not known here yet. That one may have the
-        // message too.
+        // A destination with a selected group member may have a new non-shared subscriber that is not known here yet. That
+        // subscriber may get the message too.
         let mut all: SmallVec<[Destination; 8]> = destinations.into();
         for (destination, ..) in picks {
             if !all.contains(destination) {
@@ -253,9 +261,9 @@ impl Shard {
             }
         }
         for destination in all {
-            frame::begin(&mut bytes, head);
+            frame::write_header(&mut bytes, head);
             for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == destination) {
-                frame::pick(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
+                frame::append_pick(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
             }
             let shared_bytes_min = if destination.is_peer() { IN_PLACE_BYTES_MIN } else { SHARED_BYTES_MIN };
             if message.payload.len() < shared_bytes_min {
@@ -280,15 +288,15 @@ impl Shard {
         self.stats.messages_forward += u64::from(destination.is_peer());
     }
 
-    /// Makes `targets` those of `topic`, unless they still are.
+    /// Updates `targets` to the targets of `topic`, unless they are already up to date.
     #[inline(always)]
-    pub(super) fn look_up(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
+    pub(super) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
         self.targets.refresh(targets, topic, &self.subscriptions, fx.interest());
     }
 
-    /// The encode cache of the next message, to be put back after its deliveries.
+    /// Takes the encode cache for the next message. The caller puts it back after the deliveries.
     #[inline(always)]
-    pub(super) fn take_cache(&mut self) -> Box<EncodeCache> {
+    pub(super) fn take_encode_cache(&mut self) -> Box<EncodeCache> {
         let mut cache = self.buffers.encode_cache.take().unwrap_or_default();
         cache.begin_message();
         cache

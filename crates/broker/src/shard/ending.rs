@@ -4,12 +4,12 @@ use mqtt::packet::{Disconnect, Packet};
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use super::replicate::forget_unlogged;
-use crate::client::{Client, ConnId, Disconnected, LeavingStep, State};
+use super::replicate::forget_uncommitted_qos2;
+use crate::client::{Client, ConnId, DisconnectedSession, LeavingStep, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{Cause, Event, EventKind, Profile, SessionChange};
-use crate::replicated::request::Change;
+use crate::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
+use crate::replicated::request::SessionUpdate;
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.
@@ -28,27 +28,27 @@ impl Shard {
         }
     }
 
-    /// Sets the seconds that a session outlives its connection. More than 0 make it persistent.
+    /// Sets the seconds that a session outlives its connection. A value above 0 makes the session persistent.
     pub(super) fn set_expiry(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
         client.is_stored |= client.belongs_on_disk();
-        self.outbox.has_unadopted |= self.outbox.wants(client) && !client.is_replicated;
+        self.outbox.has_unadopted |= self.outbox.should_replicate(client) && !client.is_replicated;
         if (before > 0) != (secs > 0) && !client.is_replicated {
             self.subscriptions.set_persistent(client, secs > 0, fx);
         }
         if client.subscriptions.is_some() {
             client.announce_lifetime(fx);
         }
-        self.clients.note_change(slot);
+        self.clients.mark_changed(slot);
     }
 
-    /// Ends a connection with a reason that 5.0 clients are told.
-    pub(super) fn dismiss(
+    /// Ends a connection. An MQTT 5.0 client gets a DISCONNECT with the reason code.
+    pub(super) fn disconnect_with_reason(
         &mut self,
         slot: u32,
         reason: Reason,
-        cause: Cause,
+        cause: ConnectionEndCause,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -56,29 +56,41 @@ impl Shard {
             session.close(reason, fx.out(*conn));
             self.stats.packets_disconnect_sent += 1;
             self.stats.packets_sent += 1;
-            self.clients[slot].count_answer();
+            self.clients[slot].count_control_packet();
             self.end_connection(slot, cause, now, fx);
         }
     }
 
-    /// Ends a connection, as a newer one has the client id.
-    pub(super) fn displace(&mut self, slot: u32, cause: Cause, now: Now, fx: &mut impl Effects) {
+    /// Ends a connection because a newer connection has taken its client id.
+    pub(super) fn close_taken_over(
+        &mut self,
+        slot: u32,
+        cause: ConnectionEndCause,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         if let State::Attaching(_) = self.clients[slot].state {
             // A CONNACK has no code for a session that was taken over.
             return self.give_up_attaching(slot, Reason::Unspecified, fx);
         }
-        self.dismiss(slot, Reason::SessionTakenOver, cause, now, fx);
+        self.disconnect_with_reason(slot, Reason::SessionTakenOver, cause, now, fx);
     }
 
     /// Ends a connection once its output is sent.
-    pub(super) fn end_connection(&mut self, slot: u32, cause: Cause, now: Now, fx: &mut impl Effects) {
+    pub(super) fn end_connection(
+        &mut self,
+        slot: u32,
+        cause: ConnectionEndCause,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         if let State::Connected { conn, .. } = self.clients[slot].state {
             fx.close(conn, cause);
-            self.disconnected(slot, conn, cause, None, now, fx);
+            self.on_disconnected(slot, conn, cause, None, now, fx);
         }
     }
 
-    /// Ends a connection by the DISCONNECT of its client.
+    /// Ends a connection because its client has sent DISCONNECT.
     pub(super) fn end_by_client(
         &mut self,
         slot: u32,
@@ -88,8 +100,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if let Packet::Disconnect(packet) = packet {
-            fx.close(conn, Cause::Normal);
-            self.disconnected(slot, conn, Cause::Normal, Some(packet), now, fx);
+            fx.close(conn, ConnectionEndCause::Normal);
+            self.on_disconnected(slot, conn, ConnectionEndCause::Normal, Some(packet), now, fx);
         }
     }
 
@@ -97,20 +109,20 @@ impl Shard {
     pub(super) fn lose_connection(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if client.is_connected() {
-            return self.disconnected(slot, conn, Cause::Lost, None, now, fx);
+            return self.on_disconnected(slot, conn, ConnectionEndCause::Lost, None, now, fx);
         }
-        if let Some(waiting) = client.waiting_mut() {
+        if let Some(waiting) = client.waiting_conn_mut() {
             *waiting = None;
         }
         self.clients.unbind(conn);
     }
 
-    /// The session has no connection any more: it is kept or ends.
-    fn disconnected(
+    /// Handles the end of a session's connection: the session is kept or ends.
+    fn on_disconnected(
         &mut self,
         slot: u32,
         conn: ConnId,
-        cause: Cause,
+        cause: ConnectionEndCause,
         packet: Option<Disconnect<'_>>,
         now: Now,
         fx: &mut impl Effects,
@@ -118,115 +130,126 @@ impl Shard {
         self.clients.unbind(conn);
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
-        forget_unlogged(&mut self.clients[slot], &self.outbox.waits);
+        forget_uncommitted_qos2(&mut self.clients[slot], &self.outbox.waits);
         self.remove_will_copy(slot);
         if self.clients[slot].will.is_some() {
-            self.end_will(slot, fx);
+            self.stamp_will_end(slot, fx);
         }
-        self.follow_zone_expiry(slot, now, fx);
+        self.apply_zone_expiry(slot, now, fx);
         let client = &mut self.clients[slot];
-        let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
+        let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;
-        fx.event(Event::Disconnected { client: Profile(client), cause, packet });
+        fx.report_event(Event::Disconnected { client: Profile(client), cause, packet });
         let end = SessionChange::ended_by(cause, packet);
         if client.is_replicated {
-            if cause == Cause::Kicked {
+            if cause == ConnectionEndCause::Kicked {
                 client.expiry = 0;
             }
-            // The Raft log may have counted the connection as lost long before.
+            // The Raft log may have considered the connection lost long ago, and so have published its will already.
             let waited = self.outbox.wills.outage.1.unwrap_or(now).since(self.outbox.wills.outage.0);
             let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
-            if is_due && (cause == Cause::NoQuorum || !self.outbox.is_ready()) {
+            if is_due && (cause == ConnectionEndCause::NoQuorum || !self.outbox.is_ready()) {
                 self.retain_published_will(slot, now, fx);
             }
             let client = &self.clients[slot];
-            // The Raft log does not know the cause, so it reports only sessions that have outlived their connections.
+            // The Raft log does not know why the connection ended, so it reports only the end of sessions that have outlived
+            // their connections.
             if client.expiry == 0 {
                 self.report_session(slot, end, fx);
             }
-            return self.detach(slot, now, fx);
+            return self.detach_replicated_session(slot, now, fx);
         }
         client.acl_cache = None;
         client.publisher = None;
         let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
         if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state)
         {
-            kept.inflight = session.suspend();
+            kept.inflight = session.into_inflight_state();
         }
         self.subscriptions.set_connected(slot, &client.groups(), false, fx);
         if client.expiry > 0 {
             if client.subscriptions.is_some() {
                 client.announce_lifetime(fx);
             }
-            self.give_back_left_groups(slot, fx);
+            self.give_back_to_left_groups(slot, fx);
         }
-        self.clients.note_change(slot);
+        self.clients.mark_changed(slot);
         self.expire_disconnected(slot, end, now, fx);
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 
-    /// Does everything that is due of a client.
+    /// Runs all timers of a client that are due.
     pub(super) fn expire_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.clients.note_change(slot);
+        self.clients.mark_changed(slot);
         let client = &mut self.clients[slot];
         if client.arriving.as_ref().is_some_and(|a| a.give_up_at <= now) {
-            self.finish_arrival(slot, Vec::new(), now, fx);
+            self.finish_incoming_handoff(slot, Vec::new(), now, fx);
         }
         let Some(client) = self.clients.get_mut(slot) else { return };
         if client.is_here() && client.is_overfull() {
             self.stats.session_discarded += 1;
-            self.dropped_with_session(slot, DropReason::ForceShutdown, fx);
-            self.dismiss(slot, Reason::QuotaExceeded, Cause::Overfull, now, fx);
+            self.report_session_drops(slot, DropReason::ForceShutdown, fx);
+            self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::Overfull, now, fx);
             if self.clients.contains(slot) {
-                self.end_session(slot, SessionChange::Terminated(Cause::Overfull.word()), now, fx);
+                self.end_session(
+                    slot,
+                    SessionChange::Terminated(ConnectionEndCause::Overfull.name()),
+                    now,
+                    fx,
+                );
             }
             return;
         }
         match &mut client.state {
             State::Connected { conn, session } => {
                 let conn = *conn;
-                if !fx.is_read(conn, now) {
+                if !fx.is_being_read(conn, now) {
                     // Packets of the client may wait to be read: its silence does not count. [MQTT-3.1.2-22]
                     session.restart_keep_alive(now);
                 }
-                let unreleased = session.awaiting_rel();
+                let unreleased = session.awaiting_rel_count();
                 let logged = if client.is_replicated { session.awaiting_rel_ids() } else { Vec::new() };
-                session.expire(now, fx.out(conn));
+                session.handle_timeouts(now, fx.out(conn));
                 for id in logged.into_iter().filter(|id| !session.awaits_rel(*id)) {
-                    self.outbox.change(slot, Change::Released(id));
+                    self.outbox.push_session_change(slot, SessionUpdate::Released(id));
                 }
-                let given_up = unreleased - session.awaiting_rel();
-                self.dropped_many(Some(slot), given_up, DropReason::NotReleased, fx);
-                if fx.out(conn).closing().is_some() {
-                    self.end_connection(slot, Cause::KeepAlive, now, fx);
+                let given_up = unreleased - session.awaiting_rel_count();
+                self.record_drops(Some(slot), given_up, DropReason::NotReleased, fx);
+                if fx.out(conn).close_cause().is_some() {
+                    self.end_connection(slot, ConnectionEndCause::KeepAlive, now, fx);
                 }
             }
             State::Disconnected(_) => self.expire_disconnected(slot, SessionChange::EXPIRED, now, fx),
-            State::Fetching(fetching) if fetching.give_up_at <= now => self.give_up_fetching(slot, fx),
+            State::Fetching(fetching) if fetching.give_up_at <= now => self.abort_session_fetch(slot, fx),
             State::Leaving(leaving) => match leaving.step {
-                LeavingStep::Given { give_up_at: at } if at <= now => self.give_up_settling(slot, now, fx),
-                LeavingStep::Settled { done_at: at } if at <= now => self.finish_leaving(slot, now, fx),
+                LeavingStep::Given { give_up_at: at } if at <= now => {
+                    self.handle_settle_timeout(slot, now, fx)
+                }
+                LeavingStep::Settled { done_at: at } if at <= now => {
+                    self.finish_outgoing_handoff(slot, now, fx)
+                }
                 _ => {}
             },
             State::Adopting(adopting) if adopting.done_at.is_some_and(|at| at <= now) => {
-                self.adopt(slot, now, fx)
+                self.finish_adoption(slot, now, fx)
             }
             State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
         }
     }
 
-    /// Reports the messages of a session that the node is about to end. One that only has output counts as one message.
-    pub(super) fn dropped_with_session(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
+    /// Reports the messages of a session that the node is about to end as dropped. A session with only unsent output counts
+    /// as one message.
+    pub(super) fn report_session_drops(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let inflight = match &client.state {
-            State::Connected { session, .. } => session.inflight(),
+            State::Connected { session, .. } => session.inflight_count(),
             State::Disconnected(kept) => kept.inflight.len(),
             _ => 0,
         };
-        self.dropped_many(Some(slot), (client.mailbox.len() + inflight).max(1), reason, fx);
+        self.record_drops(Some(slot), (client.mailbox.len() + inflight).max(1), reason, fx);
     }
 
-    /// Publishes the will of a session without connection, and ends the session, if that is due.
+    /// Publishes the will of an offline session if it is due, and ends the session if it has expired.
     fn expire_disconnected(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
         let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
         if kept.will_at.is_some_and(|at| at <= now) {
@@ -235,7 +258,13 @@ impl Shard {
             let will = self.clients[slot].will.take();
             if let Some(will) = will.filter(|_| may_publish) {
                 let client = &self.clients[slot];
-                self.publish_will(&will, &client.id.clone(), self.observed_owner(&will, client), now, fx);
+                self.publish_will(
+                    &will,
+                    &client.id.clone(),
+                    self.will_owner_for_events(&will, client),
+                    now,
+                    fx,
+                );
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };
@@ -244,7 +273,7 @@ impl Shard {
         }
     }
 
-    /// Ends a session as its client wants a new one, or has a newer one.
+    /// Ends a session because its client wants a new session, or has a newer session elsewhere.
     pub(super) fn discard_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.stats.session_discarded += 1;
         self.end_session(slot, SessionChange::Discarded, now, fx);
@@ -261,24 +290,23 @@ impl Shard {
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now, fx);
         let mut client = self.remove_client(slot, fx);
-        if self
-            .registry
-            .end_older_later(&client.id, client.stamp, || client.claimant(self.settings.session_owner))
-        {
-            self.report_ended(&client, fx);
+        if self.registry.defer_ending_older(&client.id, client.stamp, || {
+            client.encode_claimant(self.settings.session_owner)
+        }) {
+            self.report_moved_session_end(&client, fx);
         }
         self.stats.session_terminated += 1;
         if let Some(arriving) = client.arriving.take() {
             arriving.abandon(&client.id, client.stamp, fx);
         }
         if let Some(will) = client.will.as_ref().filter(|_| may_publish_will) {
-            self.publish_will(will, &client.id, self.observed_owner(will, &client), now, fx);
+            self.publish_will(will, &client.id, self.will_owner_for_events(will, &client), now, fx);
         }
         if self.outbox.releasing.is_empty() || !self.outbox.releasing.contains_key(&client.id) {
             self.claim(&client.id, None, fx);
         }
-        if self.wants(EventKind::Session) && client.is_here() {
-            fx.event(Event::Session { client: Profile(&client), change: end });
+        if self.wants_event(EventKind::Session) && client.is_here() {
+            fx.report_event(Event::Session { client: Profile(&client), change: end });
         }
         for queued in &group_messages {
             self.give_back_to_group(queued, fx);
@@ -286,16 +314,16 @@ impl Shard {
         if let State::Leaving(leaving) = client.state
             && let Some(waiting) = leaving.next
         {
-            self.connect_again(waiting, now, fx);
+            self.connect_after_handoff(waiting, now, fx);
         }
     }
 
-    /// Removes a client and its subscriptions. Other destinations are told only of the subscriptions.
+    /// Removes a client and its subscriptions. Other destinations are told only that the subscriptions have ended.
     pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
         let client = &mut self.clients[slot];
         if let Some(subscriptions) = client.subscriptions.take() {
             for ended in subscriptions.as_slice() {
-                self.subscriptions.forget(slot, client, *ended, fx);
+                self.subscriptions.remove_from_index(slot, client, *ended, fx);
             }
             client.announce_lifetime(fx);
         }

@@ -1,15 +1,18 @@
-//! Drops, and the events that a shard builds only for observers. The hot path has one test for each, and the rest is out of line.
+//! Counts dropped messages, and builds the events for observers. The hot path only tests whether an event is wanted; all
+//! other work is not inlined.
 
 use mqtt::packet::{Ack, AckKind, Connect, Packet, Publish};
-use mqtt::session::Close;
+use mqtt::session::CloseCause;
 use mqtt::{MessageRef, Properties, QoS, Reason};
 
 use super::Shard;
-use super::deliver::delivery;
+use super::deliver::to_delivery_options;
 use crate::client::{ConnId, State};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
-use crate::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentAs, SessionChange, SubscribedBy};
+use crate::event::{
+    ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange, SubscribeDetails,
+};
 use crate::pending_conn::ConnInfo;
 use crate::profile::OwnedProfile;
 use crate::replicated::notice::SessionEvent;
@@ -17,23 +20,23 @@ use crate::routes::Destination;
 use crate::selection::Selection;
 use crate::subscription::Options;
 
-/// Filters of one message that are reported, at most.
+/// Maximum number of matching filters that are reported for one message.
 const FILTERS_MAX: usize = 20;
-/// Acknowledgements that are examined for observers in advance, at most.
+/// Maximum number of acknowledgements that are examined for observers in advance.
 const ACKS_MAX: usize = 64;
 
-/// Facts about the message that is being published, which only its events need.
+/// Details of the message that is being published. Only the events for observers need them.
 #[derive(Default)]
-pub(super) struct Source {
+pub(super) struct PublishSource {
     /// The DUP flag and the QoS of the last PUBLISH.
     pub(super) is_dup: bool,
     pub(super) qos: QoS,
-    /// The client, if the message is its will.
+    /// The client that the will belongs to, if the message is a will.
     pub(super) will_of: Option<OwnedProfile>,
 }
 
-impl Source {
-    pub(super) fn client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
+impl PublishSource {
+    pub(super) fn will_client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
         self.will_of
             .as_ref()
             .map(OwnedProfile::view)
@@ -42,13 +45,13 @@ impl Source {
 }
 
 impl Shard {
-    /// Reports the events of this selection from now on.
-    pub fn select(&mut self, selection: Selection) {
-        self.subscriptions.select(selection);
+    /// Sets which events the shard reports to observers from now on.
+    pub fn select_events(&mut self, selection: Selection) {
+        self.subscriptions.set_selection(selection);
     }
 
-    /// Takes the records of the observers, and publishes the messages of [`Effects::follow_up`]. Returns whether there were messages. The
-    /// driver passes no client.
+    /// Logs the records of the observers, and publishes the messages of [`Effects::next_follow_up`]. Returns true if any
+    /// message was published. The driver passes `None` as `client`.
     #[inline(never)]
     pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {
         let cause = client.and_then(|slot| match self.clients[slot].state {
@@ -56,21 +59,21 @@ impl Shard {
             _ => None,
         });
         let mut has_published = false;
-        fx.records(|records| self.log_records(records));
-        while let Some(message) = fx.follow_up(cause) {
+        fx.drain_records(|records| self.log_records(records));
+        while let Some(message) = fx.next_follow_up(cause) {
             self.publish_local(&message.view(), fx);
-            fx.records(|records| self.log_records(records));
+            fx.drain_records(|records| self.log_records(records));
             has_published = true;
         }
         has_published
     }
 
     #[inline(always)]
-    pub(super) fn wants(&self, kind: EventKind) -> bool {
+    pub(super) fn wants_event(&self, kind: EventKind) -> bool {
         self.subscriptions.selection().has(kind)
     }
 
-    /// True if an observer watches a client or a message, so that a burst has to be taken apart.
+    /// True if an observer watches this client or message. A burst must then be split into single messages.
     #[cold]
     #[inline(never)]
     pub(super) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
@@ -83,29 +86,29 @@ impl Shard {
 
     #[inline]
     pub(super) fn report_session(&self, slot: u32, change: SessionChange, fx: &mut impl Effects) {
-        if self.wants(EventKind::Session) {
-            fx.event(Event::Session { client: Profile(&self.clients[slot]), change });
+        if self.wants_event(EventKind::Session) {
+            fx.report_event(Event::Session { client: Profile(&self.clients[slot]), change });
         }
     }
 
-    /// Counts and reports a PUBLISH that the protocol state has not passed on.
+    /// Counts and reports a PUBLISH that the MQTT session has dropped: a duplicate, or one beyond the Receive Maximum.
     #[cold]
     #[inline(never)]
-    pub(super) fn not_received(
+    pub(super) fn record_rejected_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
         publish: Publish<'_>,
         fx: &mut impl Effects,
     ) {
-        let reason = match fx.out(conn).closing() {
+        let reason = match fx.out(conn).close_cause() {
             None => DropReason::Duplicate,
-            Some(Close::ByServer(Reason::ReceiveMaximumExceeded)) => DropReason::ReceiveMaximum,
+            Some(CloseCause::ByServer(Reason::ReceiveMaximumExceeded)) => DropReason::ReceiveMaximum,
             Some(_) => return,
         };
         reason.count(&mut self.stats, 1);
-        if self.wants(EventKind::Dropped)
-            && let Some(topic) = &self.topic_of(conn, &publish, fx)
+        if self.wants_event(EventKind::Dropped)
+            && let Some(topic) = &self.effective_topic(conn, &publish, fx)
         {
             let Publish { payload, properties, qos, retain, .. } = publish;
             let id = self.clients[slot].id.clone();
@@ -116,9 +119,9 @@ impl Shard {
         }
     }
 
-    /// Counts and reports a message of a client, or for it, that is dropped or refused.
+    /// Counts and reports a dropped or refused message from or to a client.
     #[inline(always)]
-    pub(super) fn dropped(
+    pub(super) fn record_drop(
         &mut self,
         slot: Option<u32>,
         message: &MessageRef<'_>,
@@ -128,9 +131,9 @@ impl Shard {
         self.count_drop(slot, Some(message), 1, reason, fx);
     }
 
-    /// The same for any number of messages that are not at hand.
+    /// Counts and reports `count` dropped messages whose contents are not available.
     #[inline(always)]
-    pub(super) fn dropped_many(
+    pub(super) fn record_drops(
         &mut self,
         slot: Option<u32>,
         count: usize,
@@ -142,7 +145,7 @@ impl Shard {
         }
     }
 
-    /// Inlined, so that only the counters of the caller's reason remain: a message without subscribers is no rare case.
+    /// Inlined, so that only the counters for the caller's `reason` remain: drops for lack of subscribers are frequent.
     #[inline(always)]
     fn count_drop(
         &mut self,
@@ -157,9 +160,9 @@ impl Shard {
             reason.count(&mut self.stats, count);
         }
         if let Some(client) = slot.and_then(|slot| self.clients.get_mut(slot)) {
-            client.info.counts.dropped(reason, count);
+            client.info.counts.count_dropped(reason, count);
         }
-        if !reason.alarm().is_empty() || self.wants(EventKind::Dropped) {
+        if !reason.alarm().is_empty() || self.wants_event(EventKind::Dropped) {
             self.report_drop(slot, message, count, reason, fx);
         }
     }
@@ -179,17 +182,17 @@ impl Shard {
             let name = client.map(Profile::id).or_else(|| str::from_utf8(message?.publisher_id()).ok());
             self.drops.add(name.unwrap_or_default(), reason, count);
         }
-        if self.wants(EventKind::Dropped) {
-            let client = client.or_else(|| self.source.client_of(message?));
-            fx.event(Event::Dropped { client, message, peer: None, reason, count });
+        if self.wants_event(EventKind::Dropped) {
+            let client = client.or_else(|| self.source.will_client_of(message?));
+            fx.report_event(Event::Dropped { client, message, peer: None, reason, count });
         }
     }
 
-    /// Reports the drops of a part that has no sessions of this shard and keeps its own tally, such as a lane or the replica.
-    pub fn dropped_elsewhere(&mut self, drops: &Drops, fx: &mut impl Effects) {
+    /// Reports drops that another component has counted, such as a lane to a peer or the Raft replica.
+    pub fn record_external_drops(&mut self, drops: &Drops, fx: &mut impl Effects) {
         self.drops.merge(drops);
         for (reason, tally) in drops.iter() {
-            fx.event(Event::Dropped {
+            fx.report_event(Event::Dropped {
                 client: None,
                 message: None,
                 peer: None,
@@ -199,8 +202,8 @@ impl Shard {
         }
     }
 
-    /// The same for messages of a shared group, whose key may be unknown.
-    pub(super) fn dropped_for_group(
+    /// Reports dropped messages of a shared group. The key of the group may be unknown.
+    pub(super) fn record_group_drops(
         &mut self,
         key: &str,
         count: usize,
@@ -209,13 +212,13 @@ impl Shard {
     ) {
         let mut drops = Drops::default();
         drops.add(key, reason, count as u64);
-        self.dropped_elsewhere(&drops, fx);
+        self.record_external_drops(&drops, fx);
     }
 
-    /// Takes the messages that were dropped or refused since the last call.
+    /// Takes the counts of the messages that were dropped or refused since the last call.
     pub fn take_drops(&mut self, fx: &mut impl Effects) -> Drops {
         let unlogged = std::mem::take(&mut self.outbox.drops);
-        self.dropped_elsewhere(&unlogged, fx);
+        self.record_external_drops(&unlogged, fx);
         std::mem::take(&mut self.drops)
     }
 
@@ -228,20 +231,20 @@ impl Shard {
         is_retained: bool,
         fx: &mut impl Effects,
     ) {
-        let client = self.profile(from).or_else(|| self.source.client_of(message));
+        let client = self.profile(from).or_else(|| self.source.will_client_of(message));
         let is_dup = from.is_some() && self.source.is_dup;
-        fx.event(Event::Published {
+        fx.report_event(Event::Published {
             client,
             message,
             is_retained,
             is_dup,
-            is_lowered: self.is_lowered(from, message),
+            is_lowered: self.is_qos_lowered(from, message),
         });
         self.report_matches(message, fx);
     }
 
-    /// See [`Event::Published`].
-    pub(super) fn is_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
+    /// True if the QoS was lowered to 0, but a gateway waits for the acknowledgement. See [`Event::Published`].
+    pub(super) fn is_qos_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
         message.qos < self.source.qos
             && from.is_some_and(|slot| self.clients[slot].message_qos(self.source.qos) == QoS::AtMostOnce)
     }
@@ -250,31 +253,35 @@ impl Shard {
     #[inline(never)]
     pub(super) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
         if from.is_peer() {
-            fx.event(Event::Arrived { message, from: fx.interest().node_key(from) });
+            fx.report_event(Event::Arrived { message, from: fx.interest().node_key(from) });
         }
         self.report_matches(message, fx);
     }
 
     fn report_matches(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
-        if !self.wants(EventKind::Matched) || !self.is_watched(None, Some(message)) {
+        if !self.wants_event(EventKind::Matched) || !self.is_watched(None, Some(message)) {
             return;
         }
         let (index, mut left) = (&self.subscriptions.index, FILTERS_MAX);
         index.matches(message.topic, |filter, targets| {
             if left > 0 {
                 left -= 1;
-                fx.event(Event::Matched { message, filter: index.filter(filter), targets: targets.len() });
+                fx.report_event(Event::Matched {
+                    message,
+                    filter: index.filter(filter),
+                    targets: targets.len(),
+                });
             }
         });
     }
 
-    /// Reports that a message is about to wait for a client, unless its mailbox will refuse it.
+    /// Reports that a message is about to be queued for a client, unless the mailbox will refuse the message.
     #[cold]
     #[inline(never)]
     pub(super) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if qos > 0 || client.is_connected() || client.arriving.is_some() || client.zone.mqueue_store_qos0 {
-            fx.event(Event::Queued { client: client.identity(), message });
+            fx.report_event(Event::Queued { client: client.identity(), message });
         }
     }
 
@@ -287,26 +294,26 @@ impl Shard {
         options: Options,
         fx: &mut impl Effects,
     ) {
-        let sent = delivery(options, &[options.identifier], 0).into();
-        fx.event(Event::Delivered { client: Profile(&self.clients[slot]), message, sent });
+        let sent = to_delivery_options(options, &[options.identifier], 0).into();
+        fx.report_event(Event::Delivered { client: Profile(&self.clients[slot]), message, sent });
     }
 
-    /// Reports the messages that are sent again after a reconnect: the last `count` ones of the window.
+    /// Reports the last `count` messages of the inflight window, which are sent again after a reconnect.
     #[cold]
     #[inline(never)]
-    pub(super) fn report_repeated(&self, slot: u32, count: usize, fx: &mut impl Effects) {
+    pub(super) fn report_resent(&self, slot: u32, count: usize, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { session, .. } = &client.state else { return };
-        for entry in session.entries().skip(session.inflight().saturating_sub(count)) {
+        for entry in session.inflight_entries().skip(session.inflight_count().saturating_sub(count)) {
             if let Some(message) = entry.message() {
-                let sent = SentAs { is_dup: true, ..entry.options().into() };
-                fx.event(Event::Delivered { client: Profile(client), message: &message.view(), sent });
+                let sent = SentPublishFields { is_dup: true, ..entry.options().into() };
+                fx.report_event(Event::Delivered { client: Profile(client), message: &message.view(), sent });
             }
         }
     }
 
-    /// Reports an acknowledgement before the session takes it. Returns how many bytes of `rest` may be handled with it: the
-    /// acknowledgements that no observer wants.
+    /// Reports an acknowledgement before the session handles it. Returns the number of bytes at the start of `rest` that
+    /// hold further acknowledgements which no observer wants, and which may be handled in the same step.
     #[cold]
     #[inline(never)]
     pub(super) fn report_ack(
@@ -323,14 +330,14 @@ impl Shard {
             return rest.len();
         };
         let watched = |ack: &Ack<'_>| {
-            let entry = session.unacknowledged(ack.packet_id)?;
+            let entry = session.inflight_entry(ack.packet_id)?;
             let message = entry.message()?.view();
             self.is_watched(Some(slot), Some(&message)).then(|| (message, entry.options().into()))
         };
         if let Some((message, sent)) = watched(&ack) {
-            fx.event(Event::Acknowledged { client: Profile(client), message: &message, sent, ack });
+            fx.report_event(Event::Acknowledged { client: Profile(client), message: &message, sent, ack });
         }
-        let further = rest.chunks(Ack::PLAIN_BYTES).take(ACKS_MAX).map_while(Ack::plain);
+        let further = rest.chunks(Ack::PLAIN_BYTES).take(ACKS_MAX).map_while(Ack::decode_plain);
         further.take_while(|next| watched(next).is_none()).count() * Ack::PLAIN_BYTES
     }
 }
@@ -341,19 +348,19 @@ pub(super) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Rea
     let connect = Connect { client_id: &info.client_id, ..*connect };
     let request =
         &ConnectRequest::new(&connect, info.peer, info.listener.address, info.listener.gateway, &info.zone);
-    fx.event(Event::Connack { request, reason });
+    fx.report_event(Event::Connack { request, reason });
 }
 
-/// Reports an event of a replicated session that no shard has.
+/// Reports an event of a replicated session that is not attached to any shard.
 #[cold]
-pub(super) fn report_of_log(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
-    fx.event(match event {
+pub(super) fn report_replicated_event(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
+    fx.report_event(match event {
         SessionEvent::Changed(change) => Event::Session { client, change: *change },
         SessionEvent::Subscribed { subscription, is_new } => Event::Subscribed {
             client,
             filter: &subscription.filter,
             options: Options::unpack(subscription.options),
-            request: SubscribedBy { is_new: *is_new, ..SubscribedBy::default() },
+            request: SubscribeDetails { is_new: *is_new, ..SubscribeDetails::default() },
         },
         SessionEvent::Unsubscribed(ended) => Event::Unsubscribed {
             client,
@@ -375,6 +382,6 @@ pub(super) fn report_forwarded(
 ) {
     for to in destinations.iter().filter(|to| to.is_peer()) {
         let to = if to.is_log() { NextHop::RaftLog } else { hop(fx.interest().node_key(*to)) };
-        fx.event(Event::Forwarded { message, to });
+        fx.report_event(Event::Forwarded { message, to });
     }
 }

@@ -1,7 +1,9 @@
-//! Eviction: the node sends connected clients to other nodes, and gives them time to arrive before their wills are published.
+//! Eviction: the node redirects connected clients to other nodes, and gives them time to reconnect before their wills are
+//! published.
 //!
-//! A session that its client will resume keeps the will, with a longer delay. Any other session ends at the latest with the next
-//! CONNECT, which would publish the will. So that will waits outside the session, until a node claims the client id again.
+//! A session that its client will resume keeps the will, with a longer delay. Any other session ends at the latest with the
+//! next CONNECT, which would publish the will. So the will of such a session waits outside it, until a node claims the
+//! client id again.
 
 use std::sync::Arc;
 
@@ -10,24 +12,24 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::State;
 use crate::effects::Effects;
-use crate::event::Cause;
+use crate::event::ConnectionEndCause;
 use crate::replicated::request::{Extension, WillRequest};
 
-/// The terms on which clients are sent away.
+/// Parameters for evicting clients to other nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Eviction {
-    /// The node stops: clients of 5.0 get reason code 0x8B instead of 0x9C.
+pub struct EvictionOptions {
+    /// True if the node is stopping: MQTT 5.0 clients then get reason code 0x8B instead of 0x9C.
     pub is_stop: bool,
     pub server_reference: Option<Arc<str>>,
     /// Time for a client to connect again before its will is published.
     pub will_grace_secs: u32,
 }
 
-/// The clients that depend on a shard or a node.
+/// Numbers of the connections, sessions and wills that a shard or a node still has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Occupancy {
     pub connections: u64,
-    /// Sessions without a connection, also those in transit. Replicated ones do not count.
+    /// Sessions without a connection, including sessions in a handoff. Replicated sessions are not counted.
     pub sessions: u64,
     /// Wills of evicted clients that are not part of a session.
     pub wills: u64,
@@ -44,12 +46,12 @@ impl Shard {
         }
     }
 
-    /// Disconnects up to `count` clients, and returns their number. The newest go first: in a rolling restart they have moved before,
-    /// and a load balancer sends the first ones to the node that has just restarted.
+    /// Disconnects up to `count` clients, newest first, and returns their number. In a rolling restart the newest clients
+    /// have moved before, and a load balancer sends the first evicted clients to the node that has just restarted.
     pub fn evict_clients(
         &mut self,
         count: usize,
-        eviction: &Eviction,
+        eviction: &EvictionOptions,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
@@ -62,7 +64,7 @@ impl Shard {
         while evicted < count
             && let Some((serial, slot)) = self.eviction_order.pop()
         {
-            if self.clients.still_connected(slot, serial).is_some() {
+            if self.clients.conn_with_serial(slot, serial).is_some() {
                 self.evict_client(slot, eviction, now, fx);
                 evicted += 1;
             }
@@ -70,8 +72,8 @@ impl Shard {
         evicted
     }
 
-    fn evict_client(&mut self, slot: u32, eviction: &Eviction, now: Now, fx: &mut impl Effects) {
-        // Without the registry this node would not learn that the client is back.
+    fn evict_client(&mut self, slot: u32, eviction: &EvictionOptions, now: Now, fx: &mut impl Effects) {
+        // Without the client id registry, this node would not learn that the client has reconnected.
         let has_grace =
             self.settings.registry && eviction.will_grace_secs > 0 && self.is_will_allowed(slot, now);
         let client = &mut self.clients[slot];
@@ -86,22 +88,22 @@ impl Shard {
             self.hold_will(slot, now, fx);
         }
         let (reason, cause) = match eviction.is_stop {
-            true => (Reason::ServerShuttingDown, Cause::Stopping),
-            false => (Reason::UseAnotherServer, Cause::Evacuated),
+            true => (Reason::ServerShuttingDown, ConnectionEndCause::Stopping),
+            false => (Reason::UseAnotherServer, ConnectionEndCause::Evacuated),
         };
         if let State::Connected { conn, session } = &mut self.clients[slot].state {
             session.redirect(reason, eviction.server_reference.as_deref(), fx.out(*conn));
         }
-        // The output is closed, so it gets no second DISCONNECT.
-        self.dismiss(slot, reason, cause, now, fx);
+        // The output is already closed, so the client gets no second DISCONNECT.
+        self.disconnect_with_reason(slot, reason, cause, now, fx);
         if holds_will && is_for_log {
-            self.outbox.extension(&Extension::Will(WillRequest::Hold(&id)));
+            self.outbox.push_extension(&Extension::Will(WillRequest::Hold(&id)));
         }
     }
 
-    /// Notes a new connection, which may be that of an evicted client.
+    /// Resets the eviction order for a new connection, and cancels the waiting will if the client was evicted before.
     #[inline]
-    pub(super) fn note_return(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn update_eviction_on_connect(&mut self, slot: u32, fx: &mut impl Effects) {
         self.eviction_order = Vec::new();
         if self.held_wills.len() > 0 {
             let id = Arc::clone(&self.clients[slot].id);

@@ -1,5 +1,5 @@
-//! Subscriptions of features (ADR 0041). A feature has a slot in the index and in shared groups, but none in the directory. So it has
-//! no mailbox, and no takeover, kick, ban or wipe reaches it.
+//! Subscriptions of features, such as bridges (ADR 0041). A feature has a slot in the subscription index and in shared
+//! groups, but not in the client directory. So it has no mailbox, and no takeover, kick, ban or wipe affects it.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use mqtt::MessageRef;
 use mqtt::topic::ParsedFilter;
 
 use super::Shard;
-use crate::effects::{Effects, Extent, Ticket, Wait};
-use crate::frame::Publication;
+use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
+use crate::frame::PublicationId;
 
-/// No client has such a high slot.
+/// First slot number for features. Client slots never get this high.
 const FIRST_SLOT: u32 = 1 << 30;
 
-pub(super) struct Feature {
+pub(super) struct FeatureSubscriber {
     id: u64,
-    /// Each with the name of its group.
+    /// The subscribed filters, as pairs of shared group name (if any) and filter.
     filters: BTreeSet<(Option<String>, String)>,
-    last: Option<Publication>,
+    last: Option<PublicationId>,
 }
 
 impl Shard {
     /// Replaces the filters of a feature, which gets their messages by [`Effects::feature_message`]. Returns the ticket of
-    /// [`Effects::routes`], unless all destinations know the filters already.
+    /// [`Effects::await_route_sync`], unless all destinations know the filters already.
     pub fn subscribe_feature(&mut self, id: u64, texts: &[String], fx: &mut impl Effects) -> Option<Ticket> {
         let slot = FIRST_SLOT + (id % u64::from(FIRST_SLOT)) as u32;
         let filters = texts.iter().filter_map(|text| match ParsedFilter::parse(text, None)? {
@@ -40,23 +40,24 @@ impl Shard {
         if filters.is_empty() {
             return None;
         }
-        self.features.insert(slot, Feature { id, filters, last: None });
-        let ticket = self.pending.ticket();
-        (fx.routes(Extent::Cluster, ticket) == Wait::Later).then_some(ticket)
+        self.features.insert(slot, FeatureSubscriber { id, filters, last: None });
+        let ticket = self.pending.next_ticket();
+        (fx.await_route_sync(RouteSyncScope::Cluster, ticket) == Completion::Later).then_some(ticket)
     }
 
-    /// Several plain filters that match give one copy. Messages of groups and replicated wills have no publication.
+    /// Delivers a message once, even if several plain filters match. Messages of shared groups and replicated wills have no
+    /// publication id, and are always delivered.
     #[cold]
     #[inline(never)]
     pub(super) fn deliver_to_feature(
         &mut self,
         slot: u32,
-        publication: Publication,
+        publication: PublicationId,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) {
         if let Some(feature) = self.features.get_mut(&slot)
-            && (publication == Publication::default()
+            && (publication == PublicationId::default()
                 || feature.last.replace(publication) != Some(publication))
         {
             fx.feature_message(feature.id, message);

@@ -1,5 +1,5 @@
-//! Messages from other destinations: a sibling shard or a peer node. They go to own sessions and, from a peer, to sibling shards, but
-//! never to another node.
+//! Messages that a sibling shard or a peer node has forwarded. They go to the sessions of this shard and, if they come from
+//! a peer, to sibling shards, but never to another node.
 
 use mqtt::message::EncodedMessage;
 use mqtt::session::EncodeCache;
@@ -7,23 +7,23 @@ use mqtt::{Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::Shard;
-use super::deliver::Origin;
+use super::deliver::MessageOrigin;
 use super::dispatch::RemotePicks;
 use crate::effects::Effects;
 use crate::event::EventKind;
-use crate::frame::{self, Frame, HOPS_MAX, Reach};
-use crate::groups::{Candidate, GroupTargets, Pick, nth_member, shared_key};
+use crate::frame::{self, Frame, FrameRecipients, HOPS_MAX};
+use crate::groups::{CandidateDestination, GroupTargets, MemberSelector, nth_member, shared_key};
 use crate::routes::Destination;
-use crate::will::is_of_will;
+use crate::will::is_will_stamp;
 
 impl Shard {
-    /// Takes a frame that the destination `from` has sent.
-    pub fn forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
-        self.take_frame(from, frame::parse(bytes), None, fx);
+    /// Handles a message frame from a sibling shard or a peer.
+    pub fn receive_forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
+        self.handle_forwarded_frame(from, frame::parse(bytes), None, fx);
     }
 
-    /// The same for the frame that consists of `head` and a message. Its subscribers get that buffer.
-    pub fn forwarded_shared(
+    /// Handles a forwarded frame that is given as `head` and `message`. The subscribers share the buffer of `message`.
+    pub fn receive_forwarded_by_ref(
         &mut self,
         from: Destination,
         head: &[u8],
@@ -32,11 +32,11 @@ impl Shard {
     ) {
         let mut frame = frame::parse(head);
         frame.iter_mut().for_each(|frame| frame.message = message.as_bytes());
-        self.take_frame(from, frame, Some(message), fx);
+        self.handle_forwarded_frame(from, frame, Some(message), fx);
     }
 
     #[inline(always)]
-    fn take_frame(
+    fn handle_forwarded_frame(
         &mut self,
         from: Destination,
         frame: Option<Frame<'_>>,
@@ -51,30 +51,30 @@ impl Shard {
         };
         let message = *canonical.message();
         if frame.head.is_burst {
-            self.burst_forwarded(from, &frame, &message, fx);
+            self.on_forwarded_burst(from, &frame, &message, fx);
             return;
         }
         if let Some(stamp) = frame.head.retained
-            && is_of_will(stamp)
+            && is_will_stamp(stamp)
             && from.is_peer()
             && !frame.has_picks()
             && Shard::is_outdated_will(&message, stamp, fx)
         {
             return;
         }
-        if self.wants(EventKind::Arrived) || self.wants(EventKind::Matched) {
+        if self.wants_event(EventKind::Arrived) || self.wants_event(EventKind::Matched) {
             self.report_arrived(from, &message, fx);
         }
-        let mut cache = self.take_cache();
+        let mut cache = self.take_encode_cache();
         if let Some(shared) = shared {
             cache.set_message(shared.clone());
         }
         let publication = frame.head.publication;
-        self.publications.note(publication, fx.epoch().0 / 1000);
+        self.publications.record_arrival(publication, fx.epoch().0 / 1000);
         let mut siblings: SmallVec<[Destination; 8]> = SmallVec::new();
-        if frame.head.reach == Reach::Everyone {
+        if frame.head.reach == FrameRecipients::Everyone {
             let mut routes = self.targets.relayed.take().unwrap_or_default();
-            self.look_up(&mut routes.targets, message.topic, fx);
+            self.look_up_targets(&mut routes.targets, message.topic, fx);
             let own = &routes.targets.own;
             cache.expect_receivers(own.len());
             if message.qos > QoS::AtMostOnce && own.first().is_some_and(|t| t.options().qos > 0) {
@@ -82,8 +82,8 @@ impl Shard {
             }
             if from.is_peer() {
                 siblings.extend(routes.targets.destinations.iter().copied().filter(|p| !p.is_peer()));
-                // A client that gets this message must not get an older one for a new subscription [MQTT-4.6.0-6]. A message
-                // without subscribers here may come from a cluster that this node has just left.
+                // A client that gets this retained message must not get an older one for a new subscription [MQTT-4.6.0-6].
+                // A message without subscribers here is not stored: it may come from a cluster that this node has just left.
                 if let Some(stamp) = frame.head.retained
                     && !(own.is_empty() && siblings.is_empty())
                 {
@@ -91,20 +91,20 @@ impl Shard {
                 }
             }
             let (is_observed, is_ordered) = (routes.targets.is_observed, frame.head.is_ordered);
-            let origin = Origin { publication, from: None, is_observed, is_ordered };
+            let origin = MessageOrigin { publication, from: None, is_observed, is_ordered };
             for target in own {
                 self.deliver(*target, &message, &mut cache, origin, fx);
             }
             self.targets.relayed = Some(routes);
         }
         if frame.has_picks() || !siblings.is_empty() {
-            self.hand_on(from, &frame, &message, &mut cache, &siblings, fx);
+            self.relay_within_node(from, &frame, &message, &mut cache, &siblings, fx);
         }
         self.buffers.encode_cache = Some(cache);
     }
 
-    /// Gives the message of a frame to the members of groups that were picked on this node, and to sibling shards.
-    fn hand_on(
+    /// Passes the message of a frame to the shared group members that were picked on this node, and to sibling shards.
+    fn relay_within_node(
         &mut self,
         from: Destination,
         frame: &Frame<'_>,
@@ -116,15 +116,16 @@ impl Shard {
         let mut groups: Vec<GroupTargets> = Vec::new();
         let mut picks = RemotePicks::new();
         for (name, filter, pick) in frame.picks() {
-            let here = self.subscriptions.group_here(name, filter, fx.interest());
-            let Some((candidate, pick)) = self.resolve(&here, pick, from) else {
+            let here = self.subscriptions.local_group_targets(name, filter, fx.interest());
+            let Some((candidate, pick)) = self.resolve_member_pick(&here, pick, from) else {
                 self.stats.shared_missed += 1;
-                // The last member here has just gone.
-                let hops = if let Reach::Picks(left) = frame.head.reach { left } else { HOPS_MAX };
+                // The last member of the shared group on this node has just left.
+                let hops = if let FrameRecipients::Picks(left) = frame.head.reach { left } else { HOPS_MAX };
                 let (key, message) = (shared_key(name, filter), message.to_message());
                 match hops.checked_sub(1) {
-                    Some(hops_left) => self.give_to_another(&key, &message, hops_left, fx),
-                    // The destinations count on members that have just gone. In a moment they know better.
+                    Some(hops_left) => self.redispatch_to_group(&key, &message, hops_left, fx),
+                    // No hops are left: the senders still route to members that have just left. Keep the message until they
+                    // are updated.
                     None => self.keep_for_group(&key, self.subscriptions.destination, message, fx),
                 }
                 continue;
@@ -140,18 +141,23 @@ impl Shard {
         self.send_frames((message, cache), frame.head, siblings, &groups, &picks, fx);
     }
 
-    /// The shard that has the member which another destination has picked, and the pick there. A sibling has picked within this shard
-    /// already. A peer counts through the shards of this node in their order.
-    fn resolve(&mut self, here: &GroupTargets, pick: Pick, from: Destination) -> Option<(Candidate, Pick)> {
+    /// Returns the shard of the group member that the sender has picked, and the pick within that shard. A sibling shard
+    /// picks within this shard. The index from a peer counts through the members of all shards of this node, in order.
+    fn resolve_member_pick(
+        &mut self,
+        here: &GroupTargets,
+        pick: MemberSelector,
+        from: Destination,
+    ) -> Option<(CandidateDestination, MemberSelector)> {
         if !from.is_peer() {
             return here.candidates.iter().find(|c| c.own.is_some()).map(|own| (*own, pick));
         }
         let token = match pick {
-            Pick::Index(index) => {
+            MemberSelector::Index(index) => {
                 let (candidate, index) = nth_member(here.eligible(), |count| u64::from(index) % count)?;
-                return Some((candidate, Pick::Index(index)));
+                return Some((candidate, MemberSelector::Index(index)));
             }
-            Pick::Sticky(token) => token,
+            MemberSelector::Sticky(token) => token,
         };
         if let Some(candidate) = self.targets.sticky_destination(here, token) {
             return Some((candidate, pick));

@@ -1,64 +1,76 @@
-//! The requests of gateways for which MQTT has no packet, and the PINGRESP that a waking client relies on (ADR 0055).
+//! Gateway requests that have no MQTT packet, and the delayed PINGRESP that a waking client relies on (ADR 0055).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use mqtt::gateway::{Access, Control, End, Loss};
+use mqtt::gateway::{Access, Control, EndReason, LossReason};
 use mqtt::packet::{self, Ack, AckKind};
 use mqtt::session::check_will;
 use mqtt::topic::valid_name;
 use mqtt::{MessageRef, Now, Packet, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
-use crate::access::{Operation, Verdict, Verdicts};
+use crate::access::{Operation, UniformVerdicts, Verdict};
 use crate::client::{Client, ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{Cause, Event, Profile};
-use crate::replicated::notice::Mode;
-use crate::replicated::request::Change;
-use crate::replicated::wait::Pings;
+use crate::event::{ConnectionEndCause, Event, Profile};
+use crate::replicated::notice::ReplicaMode;
+use crate::replicated::request::SessionUpdate;
+use crate::replicated::wait::DeferredPings;
 use crate::will::Will;
 
 impl Shard {
-    /// Takes a request of a gateway, under the same conditions as [`Shard::packet`]. It ends the connection of any other client.
+    /// Handles a gateway request, under the same conditions as [`Shard::handle_packet`]. A client that is not behind a gateway is
+    /// disconnected.
     #[cold]
-    pub fn control(&mut self, conn: ConnId, control: Control<'_>, now: Now, fx: &mut impl Effects) {
-        let Some(slot) = self.clients.at(conn).filter(|slot| self.clients[*slot].is_connected()) else {
+    pub fn handle_gateway_control(
+        &mut self,
+        conn: ConnId,
+        control: Control<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(slot) = self.clients.slot_of_conn(conn).filter(|slot| self.clients[*slot].is_connected())
+        else {
             return;
         };
         let Some(gateway) = self.clients[slot].info.listener.gateway else {
-            return self.malformed(conn, Reason::ProtocolError, now, fx);
+            return self.close_malformed(conn, Reason::ProtocolError, now, fx);
         };
         match control {
             Control::Authorize { packet_id, topic, access } => {
-                let ack = Ack::new(AckKind::Puback, packet_id, self.ask_acl(slot, topic, access, now, fx));
-                fx.out(conn).packet(|bytes| ack.encode(Version::V5, bytes));
+                let ack = Ack::new(
+                    AckKind::Puback,
+                    packet_id,
+                    self.authorize_gateway_request(slot, topic, access, now, fx),
+                );
+                fx.out(conn).append_packet(|bytes| ack.encode(Version::V5, bytes));
             }
             Control::SetWill(will) => match will.map(|will| check_will(&will, &self.clients[slot].zone)) {
-                Some(Err(reason)) => self.malformed(conn, reason, now, fx),
+                Some(Err(reason)) => self.close_malformed(conn, reason, now, fx),
                 _ => self.set_will(slot, will, now, fx),
             },
-            Control::Moved(peer) => self.set_peer(slot, peer, now, fx),
-            Control::Dropped { topic, qos, loss } => self.dropped_by_gateway(slot, topic, qos, loss, fx),
+            Control::Moved(peer) => self.set_client_address(slot, peer, now, fx),
+            Control::Dropped { topic, qos, loss } => self.record_gateway_drop(slot, topic, qos, loss, fx),
             Control::End(end) => {
-                let keeps_will = !matches!(end, End::Normal | End::Unwanted);
-                self.prepare_disconnect(slot, keeps_will, (end == End::Unwanted).then_some(0), fx);
-                self.end_connection(slot, Cause::Gateway(gateway.kind, end), now, fx);
+                let keeps_will = !matches!(end, EndReason::Normal | EndReason::Unwanted);
+                self.prepare_disconnect(slot, keeps_will, (end == EndReason::Unwanted).then_some(0), fx);
+                self.end_connection(slot, ConnectionEndCause::Gateway(gateway.kind, end), now, fx);
             }
         }
     }
 
-    /// Like [`Shard::missing_verdicts`], for a request of a gateway.
+    /// Returns the ACL checks of a gateway request that have no verdict yet, like [`Shard::missing_verdicts`].
     pub fn missing_verdicts_of_control(
         &mut self,
         conn: ConnId,
         control: &Control<'_>,
         now: Now,
     ) -> Vec<(Operation, String)> {
-        self.missing_among(conn, now, |client, need| match *control {
+        self.collect_missing_verdicts(conn, now, |client, need| match *control {
             Control::Authorize { topic, access, .. } => {
-                if let Some((operation, topic)) = permission(client, topic, access) {
+                if let Some((operation, topic)) = acl_request_for(client, topic, access) {
                     need(operation, topic);
                 }
             }
@@ -69,38 +81,46 @@ impl Shard {
         })
     }
 
-    fn ask_acl(&mut self, slot: u32, topic: &str, access: Access, now: Now, fx: &mut impl Effects) -> Reason {
-        let Some((operation, topic)) = permission(&self.clients[slot], topic, access) else {
+    fn authorize_gateway_request(
+        &mut self,
+        slot: u32,
+        topic: &str,
+        access: Access,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Reason {
+        let Some((operation, topic)) = acl_request_for(&self.clients[slot], topic, access) else {
             return Reason::TopicNameInvalid;
         };
         if self.authorize(slot, operation, topic, now, fx) == Verdict::Allow {
             return Reason::Success;
         }
-        fx.event(Event::Denied { client: Profile(&self.clients[slot]), operation, topic });
+        fx.report_event(Event::Denied { client: Profile(&self.clients[slot]), operation, topic });
         Reason::NotAuthorized
     }
 
     fn set_will(&mut self, slot: u32, will: Option<packet::Will<'_>>, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
-        client.will = will.map(|will| Box::new(Will::new(&will, client.mount(), &client.id, fx.epoch())));
+        client.will =
+            will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
         if let Some(will) = will {
             self.keep_will_verdict(slot, &will, now);
-            self.note_will(slot);
+            self.schedule_will_copy(slot);
         } else {
             self.remove_will_copy(slot);
         }
         if self.clients[slot].is_replicated {
             let will = self.will_for_log(slot, now, fx);
-            self.outbox.change(slot, Change::Will(will));
+            self.outbox.push_session_change(slot, SessionUpdate::Will(will));
         }
-        self.session_log.renew_header(slot);
-        self.clients.note_awaited_change(slot);
+        self.session_log.invalidate_header(slot);
+        self.clients.mark_changed_awaiting_disk(slot);
     }
 
-    /// Back ends have just answered. They cannot be asked when the will is due.
+    /// Stores the ACL verdict that back ends have just given for a will. They cannot be asked when the will is due.
     fn keep_will_verdict(&mut self, slot: u32, will: &packet::Will<'_>, now: Now) {
         let operation = Operation::Publish { qos: will.qos, retain: will.retain };
-        let mut topics = [Some(will.topic), crate::delayed::target(will.topic)].into_iter().flatten();
+        let mut topics = [Some(will.topic), crate::delayed::target_topic(will.topic)].into_iter().flatten();
         if topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, topic)) {
             let verdict = self.may_publish(slot, operation, will.topic, now);
             if let Some(will) = &mut self.clients[slot].will {
@@ -109,27 +129,34 @@ impl Shard {
         }
     }
 
-    fn set_peer(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
+    fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
         if before.ip() != peer.ip() {
-            // Rules of the ACL may name addresses.
-            (client.verdicts, client.acl_cache) = (Verdicts::default(), None);
+            // ACL rules may depend on the IP address, so the cached verdicts are discarded.
+            (client.verdicts, client.acl_cache) = (UniformVerdicts::default(), None);
             self.recheck_client(slot, now, fx);
         }
-        self.session_log.renew_header(slot);
-        self.clients.note_change(slot);
+        self.session_log.invalidate_header(slot);
+        self.clients.mark_changed(slot);
     }
 
-    /// The gateway knows only the topic and the QoS of the message.
-    fn dropped_by_gateway(&mut self, slot: u32, topic: &str, qos: QoS, loss: Loss, fx: &mut impl Effects) {
+    /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.
+    fn record_gateway_drop(
+        &mut self,
+        slot: u32,
+        topic: &str,
+        qos: QoS,
+        loss: LossReason,
+        fx: &mut impl Effects,
+    ) {
         let reason = match loss {
-            Loss::QueueFull => DropReason::QueueFull,
-            Loss::TooLarge => DropReason::TooLarge,
-            Loss::Expired => DropReason::Expired,
-            Loss::Rejected => DropReason::Rejected,
+            LossReason::QueueFull => DropReason::QueueFull,
+            LossReason::TooLarge => DropReason::TooLarge,
+            LossReason::Expired => DropReason::Expired,
+            LossReason::Rejected => DropReason::Rejected,
         };
-        let topic = &[self.clients[slot].mount(), topic].concat();
+        let topic = &[self.clients[slot].mountpoint(), topic].concat();
         let (properties, created) = (Properties::NONE, fx.epoch());
         let message = MessageRef {
             topic,
@@ -141,41 +168,46 @@ impl Shard {
             expiry: None,
             publisher: &[],
         };
-        self.dropped(Some(slot), &message, reason, fx);
+        self.record_drop(Some(slot), &message, reason, fx);
     }
 }
 
-/// The next message of a replicated session may come from the Raft log long after the acknowledgement that has released it. The PINGRESP
-/// waits for that message, because the gateway then sends its client back to sleep.
+/// A replicated session may get its next message from the Raft log long after the client has acknowledged the previous one.
+/// The PINGRESP waits for that message, because a PINGRESP makes the gateway send its client back to sleep.
 impl Shard {
     #[cold]
     pub(super) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.outbox.hurry();
+        self.outbox.mark_urgent();
         let (client, batch) = (&self.clients[slot], self.outbox.latest_batch());
         let until = now.plus(crate::replicated::short_wait_ms(client.zone.session_quorum_wait));
-        let first = Pings { slot, batch, until, count: 0 };
+        let first = DeferredPings { slot, batch, until, count: 0 };
         let earlier = self.outbox.pings.remove(&client.serial).unwrap_or(first);
-        self.answer_or_keep(client.serial, Pings { batch, count: earlier.count + 1, ..earlier }, now, fx);
+        self.answer_or_defer_pings(
+            client.serial,
+            DeferredPings { batch, count: earlier.count + 1, ..earlier },
+            now,
+            fx,
+        );
     }
 
     #[inline]
     pub(super) fn answer_pings(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.outbox.pings.is_empty() {
             for (serial, pings) in std::mem::take(&mut self.outbox.pings) {
-                self.answer_or_keep(serial, pings, now, fx);
+                self.answer_or_defer_pings(serial, pings, now, fx);
             }
         }
     }
 
     #[cold]
-    fn answer_or_keep(&mut self, serial: u64, pings: Pings, now: Now, fx: &mut impl Effects) {
+    fn answer_or_defer_pings(&mut self, serial: u64, pings: DeferredPings, now: Now, fx: &mut impl Effects) {
         let Some(client) = self.clients.get_mut(pings.slot).filter(|client| client.serial == serial) else {
             return;
         };
         let State::Connected { conn, session } = &mut client.state else { return };
-        let may_get_more = session.has_capacity()
-            && (client.mailbox.waiting() > 0 || !self.outbox.is_confirmed(pings.batch));
-        if may_get_more && self.outbox.mode == Mode::Ready && now < pings.until {
+        let may_get_more = session.has_inflight_capacity()
+            && (client.mailbox.total_queued() > 0 || !self.outbox.is_confirmed(pings.batch));
+        if may_get_more && self.outbox.mode == ReplicaMode::Ready && now < pings.until {
             self.outbox.pings.insert(serial, pings);
             return;
         }
@@ -186,7 +218,7 @@ impl Shard {
 }
 
 /// The operation and the topic that the ACL is asked about; `None` if the topic is not valid for the client.
-fn permission<'a>(client: &Client, topic: &'a str, access: Access) -> Option<(Operation, &'a str)> {
+fn acl_request_for<'a>(client: &Client, topic: &'a str, access: Access) -> Option<(Operation, &'a str)> {
     match access {
         Access::Publish => {
             let operation = Operation::Publish { qos: client.message_qos(QoS::AtLeastOnce), retain: false };

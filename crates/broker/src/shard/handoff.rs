@@ -19,38 +19,40 @@
 //! | 3, 6 | waits until step 6 is done | that node has to ask the new one | the session stays here |
 //! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
 //!
-//! `give.rs` has steps 3 and 6. `merge.rs` does the same for a client that has a session on both nodes, `peers.rs` tells of claims and
-//! lost nodes, and `snapshot.rs` turns a session into a value and back. `push.rs` begins a handoff without a client.
+//! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` handles claims and
+//! lost nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
 
 use std::sync::Arc;
 
 use cluster::Stamp;
-use mqtt::session::Inflight;
+use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::client::{Arriving, ArrivingStep, Client, Fetching, LeavingStep, SessionRequest, State};
-use crate::effects::{Effects, Extent, Wait};
+use crate::client::{
+    ArrivingSession, ArrivingStep, Client, FetchingSession, LeavingStep, SessionRequest, State,
+};
+use crate::effects::{Completion, Effects, RouteSyncScope};
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
-use crate::owner_checks::Source;
-use crate::ownership::Admission;
-use crate::pending::Pending;
+use crate::owner_checks::OwnerQueryTarget;
+use crate::ownership::TakeoverDecision;
+use crate::pending::PendingAction;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::routes::Destination;
 
 /// Milliseconds that a connection waits for its session from a peer.
 pub(super) const FETCH_LIMIT_MS: u64 = 15_000;
-/// Milliseconds that the old node keeps a session that it has given away, at most.
+/// Maximum time in milliseconds that the old node keeps a session after it has sent it to the new node.
 pub(super) const LEAVING_LIMIT_MS: u64 = 30_000;
-/// Milliseconds that the new node waits for late messages, at most.
+/// Maximum time in milliseconds that the new node waits for the late messages of a handoff.
 pub(super) const ARRIVING_LIMIT_MS: u64 = 30_000;
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {
-    /// Step 1, claim: the client id is not known here, but another node may have its session. `since`: the time of the
-    /// connection's arrival.
-    pub(super) fn connect_unknown(
+    /// Step 1 of a handoff: claims a client id that is unknown here, but may have a session on another node. `since` is the
+    /// arrival time of the connection.
+    pub(super) fn connect_unknown_client(
         &mut self,
         pending: PendingConn,
         since: Stamp,
@@ -68,7 +70,8 @@ impl Shard {
         }
     }
 
-    /// Step 2, ask. A client with a clean start waits too: the old session has to end first.
+    /// Step 2 of a handoff: requests the session. A client with a clean start waits too, as the old session has to end
+    /// first.
     fn ask_for_session(
         &mut self,
         (from, old_stamp): (Destination, Stamp),
@@ -80,7 +83,7 @@ impl Shard {
     ) {
         let conn = pending.conn;
         fx.pause(conn);
-        let fetching = Fetching {
+        let fetching = FetchingSession {
             from,
             request: self.rng.next(),
             stamp,
@@ -92,26 +95,26 @@ impl Shard {
             offered: None,
         };
         let mut client = Client::new(id, &pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
-        // The session needs an owner even if this connection ends before it has come.
-        client.names = pending.names().map(Box::new);
+        // The session needs an owner even if this connection ends before the session arrives.
+        client.names = pending.login_attributes().map(Box::new);
         if let State::Fetching(fetching) = &mut client.state {
             fetching.waiting = Some(WaitingConn { pending, since: stamp });
-            fetching.ask(&client.id, fx);
+            fetching.send_request(&client.id, fx);
         }
         let slot = self.clients.add(client);
         self.clients.bind(conn, slot);
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 
     /// The client connects again while its session is being fetched: the older connection is refused.
-    pub(super) fn wait_for_fetched(
+    pub(super) fn wait_for_incoming_session(
         &mut self,
         slot: u32,
         pending: PendingConn,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        // The client may have been on a third node in between. This connection is newer than that one too.
+        // The client may have connected to a third node in between, so the claim must be newer than that connection too.
         self.renew_claim(slot, fx);
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let State::Fetching(fetching) = &mut client.state else { return };
@@ -120,18 +123,18 @@ impl Shard {
         fx.pause(conn);
         self.clients.bind(conn, slot);
         self.refuse_replaced(last, fx);
-        // That third node must not wait for the session any longer, as this one may have to ask it next.
+        // A third node must stop waiting for the session, because this node may have to request the session from it next.
         if let Some(request) = outdated {
-            self.decline(id, request, now, fx);
+            self.decline_session_request(id, request, now, fx);
         }
     }
 
-    /// The old node does not answer: the client may try again.
-    pub(super) fn give_up_fetching(&mut self, slot: u32, fx: &mut impl Effects) {
+    /// Ends a handoff whose old node does not answer, and refuses the waiting connection. The client may try again.
+    pub(super) fn abort_session_fetch(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
         let State::Fetching(fetching) = client.state else { return };
-        let Fetching { waiting, next, .. } = *fetching;
+        let FetchingSession { waiting, next, .. } = *fetching;
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
@@ -140,7 +143,7 @@ impl Shard {
         }
     }
 
-    /// Refuses a connection that has waited and that a newer one has replaced.
+    /// Refuses a waiting connection that a newer connection of the same client has replaced.
     pub(super) fn refuse_replaced(&mut self, waiting: Option<WaitingConn>, fx: &mut impl Effects) {
         if let Some(waiting) = waiting {
             // A CONNACK has no code for a session that was taken over.
@@ -148,7 +151,7 @@ impl Shard {
         }
     }
 
-    /// Takes bytes of [`Effects::send_handoff`] from a peer, for a client id whose home is this shard.
+    /// Handles a message that a peer has sent with [`Effects::send_handoff`], for a client id whose home is this shard.
     pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
         let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
             self.stats.frames_bad += 1;
@@ -164,24 +167,30 @@ impl Shard {
                 self.session_requested_by(client, request, claimant, now, fx);
             }
             (HandoffMessage::Admission(admission), _) => {
-                self.owner_checked((client, request), Source::Peer(from), admission, now, fx);
+                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
             }
-            // An earlier release does not tell the owner.
-            (HandoffMessage::Give(None), _) if self.owner_checks.has(request) => {
-                self.owner_checked((client, request), Source::Peer(from), Admission::Admit, now, fx);
+            // A node of an earlier release answers an owner check with "no session".
+            (HandoffMessage::Give(None), _) if self.owner_checks.contains(request) => {
+                self.owner_checked(
+                    (client, request),
+                    OwnerQueryTarget::Peer(from),
+                    TakeoverDecision::Admit,
+                    now,
+                    fx,
+                );
             }
             (HandoffMessage::AskFor { key, discard, stamp }, _) => {
-                // A node that has gone meanwhile needs no answer.
-                if let Some(from) = fx.interest().node_with(key) {
+                // If the requesting node has left the cluster meanwhile, it needs no answer.
+                if let Some(from) = fx.interest().find_by_node_key(key) {
                     self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
                 }
             }
             (HandoffMessage::Give(session), Some(slot)) => {
-                self.session_given(slot, from, request, session, now, fx);
+                self.receive_session(slot, from, request, session, now, fx);
             }
             (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
             (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
-                self.take_unsent_back(slot, unsent);
+                self.restore_unsent_qos2(slot, unsent);
             }
             (HandoffMessage::Late(messages), slot) => {
                 let is_expected = |slot: &u32| {
@@ -189,22 +198,25 @@ impl Shard {
                     arriving.is_some_and(|arriving| (arriving.from, arriving.request) == (from, request))
                 };
                 match slot.filter(is_expected) {
-                    Some(slot) => self.finish_arrival(slot, messages, now, fx),
-                    // The session has ended, or has given up waiting for them.
+                    Some(slot) => self.finish_incoming_handoff(slot, messages, now, fx),
+                    // The session has ended, or no longer waits for the late messages.
                     None => messages.iter().for_each(|queued| {
                         self.give_back_to_group(queued, fx);
                     }),
                 }
             }
             (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
-            (HandoffMessage::OfferDeclined, Some(slot)) => self.pushes.decline(slot, from),
+            (HandoffMessage::OfferDeclined, Some(slot)) => self.pushes.mark_declined(slot, from),
             (HandoffMessage::Will { due_in_ms, header }, _) => {
                 self.will_offered(from, client, header, now.plus(due_in_ms), fx)
             }
-            (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.answered(client, from, is_taken),
+            (HandoffMessage::WillAnswer { is_taken }, _) => {
+                self.held_wills.finish_transfer(client, from, is_taken)
+            }
             (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
             (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
-                // The Raft log ends a replicated connection that it has lost, so that its client reconnects only once.
+                // For a presumed loss, the Raft log itself ends a replicated connection, so that the client reconnects only
+                // once.
                 let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated);
                 if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
                     self.will_was_published(slot, now, fx);
@@ -215,10 +227,10 @@ impl Shard {
     }
 }
 
-/// Steps 4 and 5: the new node takes the session in and makes its routes known.
+/// Steps 4 and 5 of a handoff: the new node restores the session and announces its routes.
 impl Shard {
-    /// The old node has given the session; `None`: it has none.
-    pub(super) fn session_given(
+    /// Handles the answer of the old node to a session request. `session` is `None` if that node has no session.
+    pub(super) fn receive_session(
         &mut self,
         slot: u32,
         from: Destination,
@@ -228,16 +240,16 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.awaits_merge(slot, request) {
-            return self.merge(slot, from, request, session, now, fx);
+            return self.merge_older_session(slot, from, request, session, now, fx);
         }
         let client = &mut self.clients[slot];
         let State::Fetching(fetching) = &mut client.state else { return };
-        // `from` does not count: the node that was asked may have passed the request on.
+        // `from` is not checked: the node that was asked may have passed the request on.
         if fetching.request != request {
             return;
         }
-        // The session may have been refused to an older connection of the client, which has connected here again since. Or the
-        // request has crossed a push, and the other node of that push has the session.
+        // Ask again in two cases. The refusal was for an older connection, and the client has reconnected here since. Or the
+        // request has crossed a push of the session to another node, which now has the session.
         if session.is_none()
             && let Some(waiting) = &fetching.waiting
             && let Some((owner, claimed)) = self.registry.owner(&client.id)
@@ -246,7 +258,7 @@ impl Shard {
         {
             (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
             (fetching.from, fetching.request) = (owner, self.rng.next());
-            return fetching.ask(&client.id, fx);
+            return fetching.send_request(&client.id, fx);
         }
         let (waiting, next) = (fetching.waiting.take(), fetching.next.take());
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
@@ -258,14 +270,16 @@ impl Shard {
         let discards = waiting.as_ref().is_some_and(|waiting| waiting.pending.clean_start);
         match (session, waiting) {
             (Some(_), Some(waiting)) if discards => {
-                // A newer connection with a clean start has come meanwhile. The session ends on the old node, which publishes its
-                // will and gives messages back to groups.
+                // A newer connection with a clean start has arrived meanwhile. The session ends on the old node, which
+                // publishes its will and returns messages to their shared groups.
                 let message = HandoffMessage::Ask { discard: true, stamp };
                 fx.send_handoff(from, &id, &message.encode(&id, self.rng.next()));
-                self.let_in(slot, waiting, None, now, fx);
+                self.accept_waiting_connection(slot, waiting, None, now, fx);
             }
-            (Some(session), waiting) => self.take_in(slot, from, request, session, waiting, now, fx),
-            (None, Some(waiting)) => self.let_in(slot, waiting, None, now, fx),
+            (Some(session), waiting) => {
+                self.restore_incoming_session(slot, from, request, session, waiting, now, fx)
+            }
+            (None, Some(waiting)) => self.accept_waiting_connection(slot, waiting, None, now, fx),
             (None, None) => {
                 self.remove_client(slot, fx);
                 self.claim(&id, None, fx);
@@ -278,18 +292,18 @@ impl Shard {
         if let Some(request) = next {
             match self.clients.get_mut(slot).and_then(|client| client.arriving.as_mut()) {
                 Some(arriving) => arriving.next = Some(request),
-                // The client may have ended with its first answer.
+                // No handoff is running, so handle the queued request now. The client may have ended with its first answer.
                 None => self.session_requested(&id, request, now, fx),
             }
         }
     }
 
-    /// Step 4, take in: restores the session and serves the client, if it still waits.
+    /// Step 4 of a handoff: restores the session, and serves the client if it still waits.
     #[allow(
         clippy::too_many_arguments,
         reason = "a session, its old node, and the connection that waits for it"
     )]
-    fn take_in(
+    fn restore_incoming_session(
         &mut self,
         slot: u32,
         from: Destination,
@@ -300,78 +314,78 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let give_up_at = now.plus(ARRIVING_LIMIT_MS);
-        let arriving = Arriving::new(from, request, ArrivingStep::TakenIn, give_up_at);
+        let arriving = ArrivingSession::new(from, request, ArrivingStep::TakenIn, give_up_at);
         self.clients[slot].arriving = Some(Box::new(arriving));
         let offered = match &mut self.clients[slot].state {
             State::Fetching(fetching) => fetching.offered.take(),
             _ => None,
         };
-        let inflight = self.restore(slot, session, now, fx);
+        let inflight = self.restore_session_snapshot(slot, session, now, fx);
         if let Some(timers) = offered {
             self.clients[slot].continue_timers(timers);
         }
         match waiting {
-            Some(waiting) => self.let_in(slot, waiting, Some(inflight), now, fx),
+            Some(waiting) => self.accept_waiting_connection(slot, waiting, Some(inflight), now, fx),
             None => {
                 if let State::Disconnected(kept) = &mut self.clients[slot].state {
                     kept.inflight = inflight;
                 }
-                self.limit_if_superseded(slot, now);
+                self.expire_soon_if_superseded(slot, now);
             }
         }
-        self.clients.arm(slot);
-        self.when_routes_in(Extent::Delivered, Pending::Settle { slot, request }, now, fx);
+        self.clients.arm_timer(slot);
+        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
     }
 
-    /// Accepts a connection that has waited. `inflight`: the window of its session; `None`: there is no session, a new one
-    /// begins.
-    fn let_in(
+    /// Accepts a connection that has waited for a handoff. `inflight` is the inflight window of its session, or `None` if
+    /// there is no session and a new one begins.
+    fn accept_waiting_connection(
         &mut self,
         slot: u32,
         waiting: WaitingConn,
-        inflight: Option<Inflight>,
+        inflight: Option<InflightState>,
         now: Now,
         fx: &mut impl Effects,
     ) {
         let pending = waiting.pending;
         let is_present = inflight.is_some();
         if !is_present {
-            // The last session has ended, and with it the messages of an older one.
+            // The last session has ended, so the in-doubt messages of an older session are discarded too.
             self.dedup.take_in_doubt(slot);
         }
-        // A newer claim of another node may have become known meanwhile, if its clock is ahead. This connection still is the last
-        // one.
+        // Meanwhile a newer claim may have arrived from a node whose clock is ahead. This connection is still the latest
+        // one, so it renews its claim.
         let client = &self.clients[slot];
         if self.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
             self.renew_claim(slot, fx);
         }
-        if !is_present && self.has_log() {
-            return self.ask_log(slot, pending, now, fx);
+        if !is_present && self.has_raft_log() {
+            return self.request_replicated_session(slot, pending, now, fx);
         }
         fx.resume(pending.conn);
-        self.open(slot, &pending, inflight, now, fx);
+        self.open_connection(slot, &pending, inflight, now, fx);
         if is_present {
             self.stats.session_takeovered += 1;
         } else {
             self.stats.session_created += 1;
         }
-        self.welcome(slot, &pending, is_present, now, fx);
+        self.complete_connect(slot, &pending, is_present, now, fx);
     }
 
-    /// The old node removes a stored session from its disk in step 6, so the session has to be on this one before.
+    /// Sends step 5 only when a stored session is on the local disk: the old node removes it from its own disk in step 6.
     pub(super) fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
         if self.clients.get(slot).is_some_and(|client| client.is_stored) {
-            let ticket = self.pending.ticket();
-            if fx.sessions_stored(ticket) == Wait::Later {
-                return self.pending.insert(ticket, Pending::SettleStored { slot, request });
+            let ticket = self.pending.next_ticket();
+            if fx.await_sessions_stored(ticket) == Completion::Later {
+                return self.pending.insert(ticket, PendingAction::SettleStored { slot, request });
             }
         }
         self.announce_settled(slot, request, fx);
     }
 
-    /// Step 5, settle: all nodes know the new routes.
+    /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
     pub(super) fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
-        // The old node keeps the session of a node that stops.
+        // A stopping node does not confirm the handoff, so that the old node keeps the session.
         let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
         if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
             arriving.step = ArrivingStep::Settled;
@@ -380,11 +394,11 @@ impl Shard {
     }
 }
 
-/// The new node stops in order before the handoff is complete. The old node keeps the session then, and may deliver only those QoS 2
-/// messages that the new node has not sent.
+/// The new node stops gracefully before the handoff is complete. The old node then keeps the session, and may deliver only
+/// the QoS 2 messages that the new node has not sent.
 impl Shard {
     /// The new node returns the QoS 2 messages that it has not sent. Earlier releases ignore them.
-    pub(super) fn return_unsent(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
             let message = HandoffMessage::Late(client.mailbox.take_qos2());
@@ -396,8 +410,8 @@ impl Shard {
         matches!(&self.clients[slot].state, State::Leaving(leaving) if (leaving.to, leaving.request) == (to, request))
     }
 
-    /// The old node replaces the QoS 2 messages that it has given away by those that come back.
-    fn take_unsent_back(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
+    /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
+    fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
         let client = &mut self.clients[slot];
         let State::Leaving(leaving) = &mut client.state else { return };
         client.mailbox.take_qos2();
@@ -412,8 +426,8 @@ impl Shard {
 
 /// Step 7: the new node puts the messages in order.
 impl Shard {
-    /// Step 7, finish: the late messages have come, or will not come. They go before those that were held back.
-    pub(super) fn finish_arrival(
+    /// Step 7 of a handoff: queues the late messages from the old node, if any, before the messages that were held back.
+    pub(super) fn finish_incoming_handoff(
         &mut self,
         slot: u32,
         late: Vec<QueuedMessage>,
@@ -423,36 +437,40 @@ impl Shard {
         let Some(arriving) = self.clients[slot].arriving.take() else { return };
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
-            (true, _) => self.still_owed(slot, late, fx),
-            (false, true) => self.as_subscribed_now(slot, late),
+            (true, _) => self.select_undelivered(slot, late, fx),
+            (false, true) => self.rematch_late_messages(slot, late),
             (false, false) => late,
         };
         // The late messages may include a publication more than once: for several subscriptions.
         let mut seen: Vec<_> = late.iter().filter(|l| l.group == 0).map(|l| l.publication).collect();
         seen.sort_unstable();
         let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
-        let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_outdated(slot, l));
+        let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
-        self.dedup.end(slot, seen, now);
-        self.enqueue_all(slot, in_order(late, held).into_iter().map(QueuedMessage::for_mailbox), fx);
+        self.dedup.finish_handoff(slot, seen, now);
+        self.enqueue_all(
+            slot,
+            merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared),
+            fx,
+        );
         if arriving.resubscribed {
-            // The old node was still picked for the groups that the client has left meanwhile.
-            self.give_back_left_groups(slot, fx);
+            // Publishers still picked the old node for shared groups that the client has left meanwhile.
+            self.give_back_to_left_groups(slot, fx);
         }
-        self.pump(slot, fx);
-        self.clients.arm(slot);
+        self.send_queued(slot, fx);
+        self.clients.arm_timer(slot);
         if let Some(request) = arriving.next {
             let id = Arc::clone(&self.clients[slot].id);
             self.session_requested(&id, request, now, fx);
         } else {
-            self.merge_next(slot, Some(arriving.from), now, fx);
+            self.merge_next_older_session(slot, Some(arriving.from), now, fx);
         }
     }
 }
 
 /// Puts the late messages before the held ones. While both nodes had the route of a shared group, publishers picked either node, so the
 /// messages of groups are sorted.
-fn in_order(mut late: Vec<QueuedMessage>, held: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+fn merge_late_and_held(mut late: Vec<QueuedMessage>, held: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
     let is_shared = |queued: &QueuedMessage| queued.group != 0;
     let is_interleaved = late.iter().any(is_shared) && held.iter().any(is_shared);
     late.extend(held);

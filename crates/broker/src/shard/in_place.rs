@@ -3,19 +3,20 @@
 use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
-use super::{Input, Shard};
+use super::{PacketInput, Shard};
 use crate::client::{ConnId, State};
 use crate::effects::Effects;
 
 impl Shard {
-    /// Returns the encoding, without the payload, of the message that a PUBLISH would become now; `None` if it is not valid.
+    /// Encodes the message that a PUBLISH would become now, without its payload. Returns `None` if the PUBLISH is invalid.
     pub fn message_head(&self, conn: ConnId, publish: &Publish<'_>, epoch: Epoch) -> Option<Vec<u8>> {
-        let client = &self.clients[self.clients.at(conn)?];
+        let client = &self.clients[self.clients.slot_of_conn(conn)?];
         let State::Connected { session, .. } = &client.state else { return None };
-        session.message_head(publish, client.mount(), client.id.as_bytes(), epoch)
+        session.encode_message_head(publish, client.mountpoint(), client.id.as_bytes(), epoch)
     }
 
-    /// Handles a PUBLISH that has the payload of `message`. Subscribers share that buffer, unless the message gets another head.
+    /// Handles a PUBLISH whose payload is already in `message`. Subscribers share that buffer, unless the message head
+    /// changes.
     pub fn publish_in_place(
         &mut self,
         conn: ConnId,
@@ -25,8 +26,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let packet = Packet::Publish(Publish { payload: message.payload(), ..publish });
-        self.buffers.encode_cache.get_or_insert_default().offer(Some(message.clone()));
-        self.packets(conn, packet, Input::default(), now, fx);
-        self.buffers.encode_cache.get_or_insert_default().offer(None);
+        self.buffers.encode_cache.get_or_insert_default().offer_buffer(Some(message.clone()));
+        self.handle_packets(conn, packet, PacketInput::default(), now, fx);
+        self.buffers.encode_cache.get_or_insert_default().offer_buffer(None);
     }
 }

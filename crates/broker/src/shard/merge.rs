@@ -1,5 +1,5 @@
-//! Merge: a client has two sessions, as a network split has left the older one behind on another node. When the two nodes
-//! hear of one another again, the newer session asks for the older one, which ends.
+//! Merge: a client has two sessions, because a network split has left the older one behind on another node. When the two
+//! nodes are connected again, the newer session requests the older one, which ends.
 //!
 //! The steps are those of a handoff (`handoff.rs`), but the session exists already. It keeps its subscriptions and its will.
 //! The messages of the older session are delivered before all that come since. A message that both sessions have received
@@ -8,26 +8,27 @@
 
 use std::collections::BTreeSet;
 
-use mqtt::session::Inflight;
+use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
 use super::Shard;
-use super::deliver::granted;
+use super::deliver::delivery_qos;
 use super::handoff::ARRIVING_LIMIT_MS;
-use crate::client::{Arriving, ArrivingStep, State, unacknowledged};
-use crate::effects::{Effects, Extent};
-use crate::frame::Publication;
+use crate::client::{ArrivingSession, ArrivingStep, State, unacknowledged_messages};
+use crate::effects::{Effects, RouteSyncScope};
+use crate::frame::PublicationId;
 use crate::linked;
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
-use crate::pending::Pending;
-use crate::registry::Absence;
+use crate::pending::PendingAction;
+use crate::registry::AbsenceReason;
 use crate::routes::Destination;
 use crate::subscription::Subscription;
 
 impl Shard {
-    /// Asks another node for an older session of the client, if there is any. `done`: a node that has just given its session.
-    pub(super) fn merge_next(
+    /// Requests an older session of the client from another node, if there is any. Skips `done`, whose session was just
+    /// received.
+    pub(super) fn merge_next_older_session(
         &mut self,
         slot: u32,
         done: Option<Destination>,
@@ -36,14 +37,14 @@ impl Shard {
     ) {
         let Some(client) = self.clients.get_mut(slot) else { return };
         let stamp = client.stamp;
-        // The newest session asks the others.
+        // Only the node with the newest session of the client requests the older sessions.
         let is_newest = self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
         if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated {
             return;
         }
-        let older = self.registry.older(&client.id, stamp);
+        let older = self.registry.peers_with_older_claim(&client.id, stamp);
         let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
-        let claimant = &client.claimant(self.settings.session_owner);
+        let claimant = &client.encode_claimant(self.settings.session_owner);
         if client.info.discards_older {
             for destination in older {
                 let message = HandoffMessage::AskAs { discard: true, stamp, claimant };
@@ -55,20 +56,20 @@ impl Shard {
         let request = self.rng.next();
         let message = HandoffMessage::AskAs { discard: false, stamp, claimant };
         fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
-        let arriving = Arriving::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
+        let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
         client.arriving = Some(Box::new(arriving));
         self.dedup.remember(slot, []);
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 
-    /// True if the request is that of [`Shard::merge_next`].
+    /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
     pub(super) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
         let arriving = self.clients[slot].arriving.as_ref();
         arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
     }
 
-    /// Takes the messages of the older session; `None`: there is none any more.
-    pub(super) fn merge(
+    /// Merges the messages of an older session into the current one. `older` is `None` if that session no longer exists.
+    pub(super) fn merge_older_session(
         &mut self,
         slot: u32,
         from: Destination,
@@ -78,33 +79,34 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(older) = older.and_then(MovingSession::decode) else {
-            return self.finish_arrival(slot, Vec::new(), now, fx);
+            return self.finish_incoming_handoff(slot, Vec::new(), now, fx);
         };
         let Some(arriving) = &mut self.clients[slot].arriving else { return };
         (arriving.from, arriving.step) = (from, ArrivingStep::TakenIn);
-        // The client must not get messages again that the older session has delivered. Messages that still wait there come with
-        // it.
-        let waiting: BTreeSet<Publication> = older.messages.iter().map(|queued| queued.publication).collect();
+        // The client must not again get messages that the older session has delivered. Messages that are still queued in the
+        // older session arrive with that session.
+        let waiting: BTreeSet<PublicationId> =
+            older.messages.iter().map(|queued| queued.publication).collect();
         let has_got = |queued: &QueuedMessage| {
             queued.group == 0
                 && older.received.binary_search(&queued.publication).is_ok()
                 && !waiting.contains(&queued.publication)
         };
         arriving.held.retain(|queued| !has_got(queued));
-        let inflight = Inflight::decode(&older.inflight).unwrap_or_default();
+        let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
         let mut messages = self.dedup.take_in_doubt(slot);
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
-        messages.extend(unacknowledged(&inflight).chain(older.messages));
-        let messages = self.still_owed(slot, messages, fx);
+        messages.extend(unacknowledged_messages(&inflight).chain(older.messages));
+        let messages = self.select_undelivered(slot, messages, fx);
         self.dedup.remember(slot, older.received);
         self.enqueue_all(slot, messages, fx);
-        self.pump(slot, fx);
-        self.when_routes_in(Extent::Delivered, Pending::Settle { slot, request }, now, fx);
+        self.send_queued(slot, fx);
+        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
     }
 
     /// Selects the messages of an older session that the client has not got yet. Messages of a shared group that the newer
     /// session does not belong to go to another member, if there is any.
-    pub(super) fn still_owed(
+    pub(super) fn select_undelivered(
         &mut self,
         slot: u32,
         messages: Vec<QueuedMessage>,
@@ -120,7 +122,7 @@ impl Shard {
             let is_owed = if queued.group != 0 {
                 tags.contains(&queued.group) || !self.give_back_to_group(&queued, fx)
             } else {
-                // If it is unknown whether the newer session has the message too, only QoS 1 may come twice.
+                // If it is unknown whether the newer session also has the message, a duplicate is accepted only for QoS 1.
                 match (self.dedup.has_received(slot, queued.publication), queued.options().qos) {
                     (Some(is_received), 1 | 2) => !is_received,
                     (_, 1) => true,
@@ -135,22 +137,22 @@ impl Shard {
         owed
     }
 
-    /// Whether a message that came during a merge was meant for the older session: it was published before the newer one began,
-    /// and has come through the older one. QoS 1 messages may come twice.
-    pub(super) fn is_outdated(&self, slot: u32, queued: &QueuedMessage) -> bool {
+    /// True for a QoS 2 message that arrived during a merge, but was published before the newer session began, and so has
+    /// come through the older session. QoS 1 messages may be delivered twice.
+    pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
         let view = queued.message.view();
         queued.group == 0
             && view.qos == QoS::ExactlyOnce
             && view.created.0 < self.clients[slot].info.created_at
     }
 
-    /// Selects late messages by the current subscriptions: the client has changed them since they were sent to its old node.
-    pub(super) fn as_subscribed_now(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+    /// Matches late messages against the current subscriptions, which the client has changed since it left its old node.
+    pub(super) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
         let client = &self.clients[slot];
         let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
         for queued in late {
             let view = queued.message.view();
-            // No other member of the group gets the message.
+            // Always keep a message of a shared group, because no other member gets it.
             if queued.group != 0 {
                 messages.push(queued);
                 continue;
@@ -163,10 +165,10 @@ impl Shard {
             };
             for subscription in client.subscriptions().iter().filter(is_wanted) {
                 let mut options = subscription.options();
-                if options.no_local && linked::is_own(&view, &client.id) {
+                if options.no_local && linked::is_own_message(&view, &client.id) {
                     continue;
                 }
-                options.qos = granted(options.qos, view.qos, &client.zone);
+                options.qos = delivery_qos(options.qos, view.qos, &client.zone);
                 options.retain_as_published &= view.retain;
                 messages.push(QueuedMessage { options: options.pack(), ..queued.clone() });
             }
@@ -174,8 +176,9 @@ impl Shard {
         messages
     }
 
-    /// Remembers from now on what a session receives, as a node out of reach may have another session of the client.
-    pub(super) fn remember_receipts(&mut self, slot: u32) {
+    /// Starts to record which messages a session receives, because an unreachable node may have another session of the
+    /// client.
+    pub(super) fn track_received_messages(&mut self, slot: u32) {
         let client = &self.clients[slot];
         if !client.is_replicated && (client.expiry > 0 || !client.info.discards_older) {
             self.dedup.remember_all(slot);
@@ -183,22 +186,23 @@ impl Shard {
         }
     }
 
-    /// The node that was given a session is lost, and may have delivered its messages. A QoS 2 message must not come twice: it
-    /// waits until that node is back, and is dropped if the node has ended.
-    pub(super) fn keep_given_in_doubt(&mut self, slot: u32, absence: Absence, fx: &mut impl Effects) {
-        self.clients.note_change(slot);
+    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
+    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
+    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
+        self.clients.mark_changed(slot);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
             kept.inflight.release_qos2();
         }
         let in_doubt = client.mailbox.take_qos2();
-        let publications: Vec<Publication> = client.mailbox.iter().map(|queued| queued.publication).collect();
-        if absence == Absence::OutOfReach {
+        let publications: Vec<PublicationId> =
+            client.mailbox.iter().map(|queued| queued.publication).collect();
+        if absence == AbsenceReason::OutOfReach {
             self.dedup.remember_all(slot);
             self.dedup.remember(slot, publications);
             self.dedup.keep_in_doubt(slot, in_doubt);
         } else {
-            self.dropped_many(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
+            self.record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
         }
     }
 }

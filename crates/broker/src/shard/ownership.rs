@@ -1,7 +1,7 @@
 //! A restricted client claims its client id only after the owner of the session is known (ADR 0069): the claim alone ends the
 //! owner's connection. The owner is in this shard, in the shard of a peer, or in the replica of this node.
 //!
-//! A node that cannot be asked does not keep a client out. Its session is defended when the two sessions meet.
+//! If a node cannot be asked, the client is admitted. The session on that node is protected when the two sessions merge.
 
 use std::sync::Arc;
 
@@ -12,26 +12,26 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::handoff::FETCH_LIMIT_MS;
-use crate::client::{Client, NEVER, Names, SessionRequest, State};
+use crate::client::{Client, LoginAttributes, NEVER, SessionRequest, State};
 use crate::effects::Effects;
 use crate::migration::HandoffMessage;
-use crate::owner_checks::{OwnerCheck, Source};
-use crate::ownership::{Admission, Claimant, Owner, Restriction};
+use crate::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::pending_conn::{PendingConn, WaitingConn};
-use crate::replicated::request::{Address, Facts, Probe};
+use crate::replicated::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::routes::Destination;
 
-/// The answer to a client that wants the session of another owner.
+/// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
-/// The claim in a request that only asks about the owner. It is older than any other, so earlier releases answer that they have no
-/// session to give, and change nothing.
+/// The claim stamp in a request that only asks for the session owner. It is older than any real claim, so earlier releases
+/// answer that they have no session to give, and change nothing.
 const NO_CLAIM: Stamp = Stamp { time: 0, node: 0 };
 
-/// The node of the new connection.
+/// Owner checks on the node that has the new connection.
 impl Shard {
     /// True if a login may be refused, or lose its session, because of the owner of its client id.
     #[inline]
-    pub fn checks_owner(&self, info: &crate::ConnInfo, is_clean_start: bool) -> bool {
+    pub fn needs_owner_check(&self, info: &crate::ConnInfo, is_clean_start: bool) -> bool {
         let has_mount = || {
             info.zone.mountpoint.is_some() || info.grant.as_ref().is_some_and(|it| it.mountpoint.is_some())
         };
@@ -40,7 +40,7 @@ impl Shard {
             || (!is_clean_start && has_mount())
     }
 
-    /// The client ids of the logins that have passed that check since the last call, in zones that detect flapping.
+    /// Takes the client ids that have passed the session owner check since the last call, in zones that detect flapping.
     pub fn take_checked_logins(&mut self) -> Vec<String> {
         std::mem::take(&mut self.owner_checks.passed)
     }
@@ -49,58 +49,67 @@ impl Shard {
     pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let claimed = self.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
         let check = OwnerCheck {
-            waiting: WaitingConn { pending, since: fx.stamp().after(claimed.unwrap_or_default()) },
+            waiting: WaitingConn { pending, since: fx.next_stamp().after(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
-            admission: Admission::Admit,
+            admission: TakeoverDecision::Admit,
             asked_claim: None,
             has_asked_replica: false,
             awaited: None,
         };
         let serial = self.clients.next_serial();
-        self.advance_check(serial, check, now, fx);
+        self.advance_owner_check(serial, check, now, fx);
     }
 
-    /// Asks the next source, or ends the check. The session may have moved during a wait, so each step looks at all sources.
-    fn advance_check(&mut self, serial: u64, mut check: OwnerCheck, now: Now, fx: &mut impl Effects) {
+    /// Asks the next peer or the replica, or ends the check. The session may move during a wait, so each step looks
+    /// everywhere.
+    fn advance_owner_check(&mut self, serial: u64, mut check: OwnerCheck, now: Now, fx: &mut impl Effects) {
         let WaitingConn { pending, since } = &check.waiting;
-        let (id, names) = (pending.info.client_id.as_str(), pending.names());
+        let (id, names) = (pending.info.client_id.as_str(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
         let local = self.clients.find(id).map(|slot| &self.clients[slot]);
-        let here = local.map_or(Admission::Admit, |client| claimant.admission(Owner::of_client(client)));
+        let here = local.map_or(TakeoverDecision::Admit, |client| {
+            claimant.decide_takeover(OwnerIdentity::from_client(client))
+        });
         let admission = check.admission.max(here);
         let claim = self.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
-        if admission == Admission::Refuse {
+        if admission == TakeoverDecision::Refuse {
             return self.refuse_waiting(check.waiting, REFUSAL, fx);
         }
         if claimant.is_unrestricted() {
-            return self.pass_check(check, admission, now, fx);
+            return self.admit_after_owner_check(check, admission, now, fx);
         }
         let source = if let Some((peer, claimed)) = claim {
             if claimed > *since {
                 return self.refuse_replaced(Some(check.waiting), fx);
             }
-            ask_peer(peer, (id, serial), &claimant, fx);
+            send_owner_query(peer, (id, serial), &claimant, fx);
             check.asked_claim = claim;
-            Source::Peer(peer)
+            OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
-            && self.has_log()
+            && self.has_raft_log()
             && !local.is_some_and(|client| client.is_replicated)
-            && self.outbox.may_know(id)
+            && self.outbox.may_have_session_or_will(id)
         {
-            let address = Address { shard: self.subscriptions.destination.number(), slot: 0, serial };
-            self.outbox.probe(address, id.into(), Probe::Owner);
+            let address = ConnAddress { shard: self.subscriptions.destination.number(), slot: 0, serial };
+            self.outbox.push_probe(address, id.into(), SessionProbe::Owner);
             check.has_asked_replica = true;
-            Source::Replica
+            OwnerQueryTarget::Replica
         } else {
-            return self.pass_check(check, admission, now, fx);
+            return self.admit_after_owner_check(check, admission, now, fx);
         };
         fx.pause(pending.conn);
         self.owner_checks.insert(serial, OwnerCheck { awaited: Some(source), ..check });
     }
 
-    fn pass_check(&mut self, check: OwnerCheck, admission: Admission, now: Now, fx: &mut impl Effects) {
+    fn admit_after_owner_check(
+        &mut self,
+        check: OwnerCheck,
+        admission: TakeoverDecision,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let mut pending = check.waiting.pending;
-        pending.clean_start |= admission == Admission::BeginAnew;
+        pending.clean_start |= admission == TakeoverDecision::BeginAnew;
         if pending.info.zone.enable_flapping_detect {
             self.owner_checks.passed.push(pending.info.client_id.clone());
         }
@@ -111,8 +120,9 @@ impl Shard {
             (pending.conn, pending.expiry_secs() > 0, self.awaited_changes());
         fx.resume(conn);
         self.take_client_id(pending, now, fx);
-        // The driver sets these holds behind `Shard::connect`, which was too early for this connection.
-        if self.clients.at(conn).is_some() {
+        // The driver holds back the output right after `Shard::connect`. That was too early for this connection, so do it
+        // here.
+        if self.clients.slot_of_conn(conn).is_some() {
             if self.awaited_changes() != changes {
                 fx.hold_until_stored(conn);
             }
@@ -122,18 +132,29 @@ impl Shard {
         }
     }
 
-    fn claimant_of_login<'a>(&self, pending: &'a PendingConn, names: Option<&'a Names>) -> Claimant<'a> {
+    fn claimant_of_login<'a>(
+        &self,
+        pending: &'a PendingConn,
+        names: Option<&'a LoginAttributes>,
+    ) -> Claimant<'a> {
         let info = &pending.info;
-        let restriction = Restriction::of(&info.listener, info.grant.as_deref(), self.settings.session_owner);
-        Claimant::without_session(Owner::of_login(&info.listener, names, info.grant.as_deref()), restriction)
+        let restriction = TakeoverRestriction::for_login(
+            &info.listener,
+            info.grant.as_deref(),
+            self.settings.session_owner,
+        );
+        Claimant::without_session(
+            OwnerIdentity::from_login(&info.listener, names, info.grant.as_deref()),
+            restriction,
+        )
     }
 
-    /// Takes the answer of a peer or of the replica.
+    /// Handles the answer of a peer or of the Raft replica to a session owner check.
     pub(super) fn owner_checked(
         &mut self,
         (id, serial): (&str, u64),
-        source: Source,
-        admission: Admission,
+        source: OwnerQueryTarget,
+        admission: TakeoverDecision,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -142,7 +163,7 @@ impl Shard {
         if self.owner_checks.waiting.get(&serial).is_some_and(is_awaited)
             && let Some(check) = self.owner_checks.take(serial)
         {
-            self.advance_check(
+            self.advance_owner_check(
                 serial,
                 OwnerCheck { admission: check.admission.max(admission), ..check },
                 now,
@@ -151,8 +172,9 @@ impl Shard {
         }
     }
 
-    /// The replica has the session with these encoded [`Facts`]. They are empty if it has none.
-    pub(super) fn owner_in_replica(
+    /// Handles the replica's answer to an owner check: the encoded [`Facts`] of the session, or no bytes if it has no
+    /// session.
+    pub(super) fn receive_owner_from_replica(
         &mut self,
         serial: u64,
         mut facts: &[u8],
@@ -160,29 +182,33 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(check) = self.owner_checks.waiting.get(&serial) else { return };
-        let (pending, owner) = (&check.waiting.pending, codec::take::<Facts<'_>>(&mut facts));
-        let (id, names) = (pending.info.client_id.clone(), pending.names());
+        let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
+        let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
-        let admission = owner.map_or(Admission::Admit, |facts| claimant.admission(Owner::of_facts(&facts)));
-        self.owner_checked((&id, serial), Source::Replica, admission, now, fx);
+        let admission = owner.map_or(TakeoverDecision::Admit, |facts| {
+            claimant.decide_takeover(OwnerIdentity::from_facts(&facts))
+        });
+        self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
 
-    /// A peer is lost: its checks go on without it.
+    /// Continues the owner checks that were waiting for a lost peer, without that peer.
     pub(super) fn repeat_owner_checks(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        for serial in self.owner_checks.select(|check| check.awaited == Some(Source::Peer(peer))) {
+        for serial in
+            self.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer)))
+        {
             if let Some(check) = self.owner_checks.take(serial) {
-                self.advance_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
+                self.advance_owner_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
             }
         }
     }
 
-    /// A peer has missed messages.
+    /// Sends the open owner queries again to a peer that has missed messages.
     pub(super) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
         for (serial, check) in &self.owner_checks.waiting {
-            if check.awaited == Some(Source::Peer(peer)) {
-                let (pending, names) = (&check.waiting.pending, check.waiting.pending.names());
+            if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
+                let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
                 let claimant = self.claimant_of_login(pending, names.as_ref());
-                ask_peer(peer, (&pending.info.client_id, *serial), &claimant, fx);
+                send_owner_query(peer, (&pending.info.client_id, *serial), &claimant, fx);
             }
         }
     }
@@ -202,7 +228,7 @@ impl Shard {
         reason: Reason,
         fx: &mut impl Effects,
     ) {
-        for serial in self.owner_checks.select(|check| is_meant(&check.waiting)) {
+        for serial in self.owner_checks.matching_serials(|check| is_meant(&check.waiting)) {
             if let Some(check) = self.owner_checks.take(serial) {
                 self.refuse_waiting(check.waiting, reason, fx);
             }
@@ -210,27 +236,33 @@ impl Shard {
     }
 }
 
-fn ask_peer(peer: Destination, (id, serial): (&str, u64), claimant: &Claimant<'_>, fx: &mut impl Effects) {
+fn send_owner_query(
+    peer: Destination,
+    (id, serial): (&str, u64),
+    claimant: &Claimant<'_>,
+    fx: &mut impl Effects,
+) {
     let query = HandoffMessage::AskAs { discard: false, stamp: NO_CLAIM, claimant: &claimant.encode() };
     fx.send_handoff(peer, id, &query.encode(id, serial));
 }
 
 impl Client {
-    pub(super) fn restriction(&self, setting: SessionOwner) -> Restriction {
-        Restriction::of(&self.info.listener, self.subject().grant, setting)
+    pub(super) fn restriction(&self, setting: SessionOwner) -> TakeoverRestriction {
+        TakeoverRestriction::for_login(&self.info.listener, self.subject().grant, setting)
     }
 
-    /// The client as the encoded [`Claimant`] of an older session on another node.
+    /// Encodes this client as a [`Claimant`], for the request for its older session on another node.
     #[cold]
-    pub(super) fn claimant(&self, setting: SessionOwner) -> Vec<u8> {
+    pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
         let (restriction, created_at) = (self.restriction(setting), self.info.created_at);
-        Claimant { names: Owner::of_client(self), restriction, created_at }.encode()
+        Claimant { names: OwnerIdentity::from_client(self), restriction, created_at }.encode()
     }
 }
 
-/// The node of the session.
+/// Owner checks on the node that has the session.
 impl Shard {
-    /// A peer asks about the owner of a session. Or it has a second session of the client id, and asks for this one.
+    /// Handles a peer's query for the owner of a session, or its request for the session if it has a second one of that
+    /// client id.
     pub(super) fn session_requested_by(
         &mut self,
         id: &str,
@@ -244,8 +276,9 @@ impl Shard {
             return;
         };
         let slot = self.clients.find(id);
-        let admission =
-            slot.map_or(Admission::Admit, |slot| claimant.admission(Owner::of_client(&self.clients[slot])));
+        let admission = slot.map_or(TakeoverDecision::Admit, |slot| {
+            claimant.decide_takeover(OwnerIdentity::from_client(&self.clients[slot]))
+        });
         if request.stamp == NO_CLAIM {
             return request.answer(id, &HandoffMessage::Admission(admission), fx);
         }
@@ -253,20 +286,20 @@ impl Shard {
             let client = &self.clients[*slot];
             client.is_here() && client.stamp < request.stamp && client.info.created_at <= claimant.created_at
         };
-        if let Some(slot) = slot.filter(|_| admission == Admission::Refuse).filter(has_earlier_right) {
-            self.defend(slot, request, now, fx);
+        if let Some(slot) = slot.filter(|_| admission == TakeoverDecision::Refuse).filter(has_earlier_right) {
+            self.defend_session(slot, request, now, fx);
         }
-        request.discard |= admission != Admission::Admit;
+        request.discard |= admission != TakeoverDecision::Admit;
         self.session_requested(id, request, now, fx);
     }
 
-    /// Keeps a session that has begun before that of the peer, and ends the peer's.
-    fn defend(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+    /// Keeps the local session, which began first, and tells the peer to end its session with the same client id.
+    fn defend_session(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         self.clients[slot].stamp = request.stamp;
         self.renew_claim(slot, fx);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
-            // The claim of the peer has shortened the life of the session.
+            // Restore the expiry time, which the claim of the peer has shortened.
             let since = client.info.disconnected_at;
             let absent_ms = if since == 0 { 0 } else { fx.epoch().0.saturating_sub(since) };
             let left_ms = (u64::from(client.expiry) * 1_000).saturating_sub(absent_ms);
@@ -275,8 +308,8 @@ impl Shard {
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let end = HandoffMessage::Ask { discard: true, stamp };
         fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next()));
-        self.session_log.renew_header(slot);
-        self.clients.note_change(slot);
-        self.clients.arm(slot);
+        self.session_log.invalidate_header(slot);
+        self.clients.mark_changed(slot);
+        self.clients.arm_timer(slot);
     }
 }

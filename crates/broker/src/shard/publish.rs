@@ -3,84 +3,88 @@
 
 use cluster::Stamp;
 use config::DenyAction;
-use mqtt::session::{AckTicket, EncodeCache, Published};
+use mqtt::session::{AcceptedPublish, AckTicket, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
-use super::deliver::Origin;
-use super::dispatch::{Marks, Observed};
-use super::{Input, Shard};
+use super::deliver::MessageOrigin;
+use super::dispatch::{DispatchMetadata, ObserverOutcome};
+use super::{PacketInput, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
 use crate::delayed;
 use crate::drops::DropReason;
-use crate::effects::{Effects, Pressure, Ticket, Wait};
+use crate::effects::{Completion, Effects, Pressure, Ticket};
 use crate::event::{Event, EventKind, Interception, Profile};
-use crate::replicated::trail::Trail;
+use crate::replicated::trail::RecentPublishes;
 use crate::targets::RouteCache;
-use crate::will::End;
+use crate::will::ConnectionEnd;
 
-/// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
+/// Number of messages that a consumer may publish during a resource shortage before it has to acknowledge a message.
 pub(super) const SPARED_MAX: u8 = 32;
-/// Clients of gateways that keep the routes of their last topic.
+/// Maximum number of gateway clients that cache the routes of their last topic.
 pub(super) const GATEWAY_PUBLISHERS_MAX: usize = 1024;
 
-/// A connection that has published in spite of a shortage of memory.
-pub(super) struct Spared {
+/// The remaining allowance of a connection that has published during a memory shortage.
+pub(super) struct ShortageAllowance {
     serial: u64,
-    /// Messages that had been sent to it by then, and those that it may still publish.
+    /// Number of messages that had been sent to the client at its last PUBLISH, and number that it may still publish.
     sent: u64,
     left: u64,
 }
 
 impl Shard {
-    /// Before 5.0 a PUBLISH cannot be refused, so the driver stops reading when memory is short. Behind it may be the acknowledgements
-    /// that would free the memory. Returns true if a consumer may publish all the same: a few messages, and one for each that it takes.
+    /// True if a consumer may publish although memory is short: a few messages, and one more for each message that it
+    /// receives. Before MQTT 5.0 a PUBLISH cannot be refused, so the driver stops reading. But the acknowledgements that
+    /// would free memory may come after that PUBLISH.
     #[cold]
-    pub fn spares_consumer(&mut self, conn: ConnId) -> bool {
-        let Some(slot) = self.clients.at(conn) else { return false };
+    pub fn allow_publish_in_shortage(&mut self, conn: ConnId) -> bool {
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return false };
         let client = &self.clients[slot];
-        if !matches!(&client.state, State::Connected { session, .. } if session.inflight() > 0 || self.outbox.feed(slot).is_some())
+        if !matches!(&client.state, State::Connected { session, .. } if session.inflight_count() > 0 || self.outbox.feed(slot).is_some())
         {
             return false;
         }
         let (serial, sent, most) =
             (client.serial, client.info.counts.messages_out().total(), SPARED_MAX.into());
-        let spared = self.spared.entry(slot).or_insert(Spared { serial, sent, left: most });
+        let spared = self.spared.entry(slot).or_insert(ShortageAllowance { serial, sent, left: most });
         let left = if spared.serial == serial {
             (spared.left + sent.saturating_sub(spared.sent)).min(most)
         } else {
             most
         };
-        *spared = Spared { serial, sent, left: left.saturating_sub(1) };
+        *spared = ShortageAllowance { serial, sent, left: left.saturating_sub(1) };
         left > 0
     }
 
-    /// Publishes the message of a client. Returns how many bytes behind the packet were handled with it.
-    pub(super) fn publish_from(
+    /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same
+    /// burst.
+    pub(super) fn publish_from_client(
         &mut self,
         slot: u32,
         conn: ConnId,
-        published: &Published<'_>,
-        input: Input<'_>,
+        published: &AcceptedPublish<'_>,
+        input: PacketInput<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        if published.ticket.qos() == QoS::ExactlyOnce && self.answers_repetition(slot, published, now, fx) {
+        if published.ticket.qos() == QoS::ExactlyOnce
+            && self.answer_if_qos2_duplicate(slot, published, now, fx)
+        {
             return 0;
         }
         self.count_published(slot, published.qos, 1);
-        if let Err(reason) = self.admit(slot, conn, published, now, fx) {
-            self.not_admitted(slot, published, reason, fx);
+        if let Err(reason) = self.admit_publish(slot, conn, published, now, fx) {
+            self.record_refused_publish(slot, published, reason, fx);
             return 0;
         }
         let client = &mut self.clients[slot];
         let (mut publisher, client) = match client.publisher.take() {
             Some(publisher) => (publisher, &*client),
-            None => (self.new_publisher(slot, fx), &self.clients[slot]),
+            None => (self.new_publisher_cache(slot, fx), &self.clients[slot]),
         };
         let PublisherCache { client_id, routes } = &mut *publisher;
         let mut mounted = String::new();
-        let topic = match client.mount() {
+        let topic = match client.mountpoint() {
             "" => &*published.topic,
             mount => {
                 mounted = std::mem::take(&mut self.buffers.topic);
@@ -96,23 +100,23 @@ impl Shard {
             let (replacement, replaced);
             let mut message = &original;
             if topic.len() > usize::from(u16::MAX)
-                || (self.wants(EventKind::Publishing) && self.is_observed(topic, routes, fx))
+                || (self.wants_event(EventKind::Publishing) && self.is_observed(topic, routes, fx))
             {
                 match self.intercept(slot, conn, published.ticket, &original, fx) {
                     Interception::Pass => {}
                     Interception::Refuse => break 'publish,
                     Interception::Replace(other) => {
                         replacement = other;
-                        replaced = stand_in(&replacement, &original);
+                        replaced = replacement_view(&replacement, &original);
                         message = &replaced;
                     }
                 }
-                if self.postpone_publish(slot, conn, published.ticket, message, fx) {
+                if self.submit_publish_for_review(slot, conn, published.ticket, message, fx) {
                     break 'publish;
                 }
             }
             if self.is_delayed(message.topic) {
-                self.publish_later(slot, conn, published.ticket, message, now, fx);
+                self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
             } else {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
             }
@@ -124,9 +128,10 @@ impl Shard {
         used
     }
 
-    /// Devices of gateways are many and mostly idle, so only some keep their cache. Choices in shared groups always stay.
+    /// Creates a route cache. Gateway devices are many and mostly idle, so only some keep theirs. Caches with shared group
+    /// picks stay.
     #[cold]
-    fn new_publisher(&mut self, slot: u32, fx: &impl Effects) -> Box<PublisherCache> {
+    fn new_publisher_cache(&mut self, slot: u32, fx: &impl Effects) -> Box<PublisherCache> {
         if self.clients[slot].info.listener.gateway.is_some() {
             if self.gateway_publishers.len() == GATEWAY_PUBLISHERS_MAX
                 && let Some(oldest) =
@@ -138,37 +143,37 @@ impl Shard {
         }
         let mut routes = RouteCache { token: self.rng.next(), ..RouteCache::default() };
         if self.outbox.releasing.get(&self.clients[slot].id).is_some_and(|release| !release.asks_log) {
-            routes.trail = Trail::of_will(self.outbox.latest_batch(), fx.epoch());
+            routes.trail = RecentPublishes::after_will(self.outbox.latest_batch(), fx.epoch());
         }
         Box::new(PublisherCache { client_id: self.clients[slot].acting_id().clone(), routes })
     }
 
-    /// Accepts a message if the rules allow it, there is memory, and the client's quota is not used up. If not, the client is
-    /// answered.
+    /// Accepts a message if the ACL allows it, there is memory, and the client's quota is not used up. Otherwise the client
+    /// gets the refusal here.
     #[inline(always)]
-    fn admit(
+    fn admit_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
-        published: &Published<'_>,
+        published: &AcceptedPublish<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> Result<(), DropReason> {
         let operation = Operation::Publish { qos: published.qos, retain: published.retain };
         if self.authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
-            fx.event(Event::Denied { client, operation, topic: &published.topic });
+            fx.report_event(Event::Denied { client, operation, topic: &published.topic });
             self.deny_publish(slot, conn, published.ticket, fx);
             return Err(DropReason::NotAuthorized);
         }
-        if self.is_short_of_memory(slot, conn, published, fx) {
+        if self.refuse_if_memory_short(slot, conn, published, fx) {
             return Err(DropReason::MemoryShort);
         }
         if let Some(reason) = self.recording.refusal {
             self.refuse_publish(slot, conn, published.ticket, fx);
             return Err(reason);
         }
-        if self.clients[slot].zone.has_routing_quota() && !fx.may_pass_on(conn) {
+        if self.clients[slot].zone.has_routing_quota() && !fx.try_consume_quota(conn) {
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
             return Err(DropReason::Quota);
         }
@@ -177,22 +182,22 @@ impl Shard {
 
     #[cold]
     #[inline(never)]
-    fn not_admitted(
+    fn record_refused_publish(
         &mut self,
         slot: u32,
-        published: &Published<'_>,
+        published: &AcceptedPublish<'_>,
         reason: DropReason,
         fx: &mut impl Effects,
     ) {
         let client = &self.clients[slot];
-        let (id, topic) = (client.acting_id().clone(), [client.mount(), &published.topic].concat());
-        self.dropped(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
+        let (id, topic) = (client.acting_id().clone(), [client.mountpoint(), &published.topic].concat());
+        self.record_drop(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
     }
 
-    /// Uses the look-up that the message needs anyway, so other topics pay nothing for an interceptor.
+    /// True if an observer watches the topic. Reuses the route look-up, so an interceptor costs nothing for other topics.
     #[inline(never)]
     fn is_observed(&mut self, topic: &str, routes: &mut RouteCache, fx: &impl Effects) -> bool {
-        self.look_up(&mut routes.targets, topic, fx);
+        self.look_up_targets(&mut routes.targets, topic, fx);
         routes.targets.is_observed
     }
 
@@ -227,49 +232,54 @@ impl Shard {
             Some(Interception::Refuse) => (DropReason::Intercepted, Reason::ImplementationSpecific),
             _ => (DropReason::InvalidTopic, Reason::TopicNameInvalid),
         };
-        self.dropped(Some(slot), message, why, fx);
+        self.record_drop(Some(slot), message, why, fx);
         self.answer_publish(slot, conn, ack, reason, None, fx);
         Interception::Refuse
     }
 
-    /// Retains a message, gives it to its subscribers, and answers the client. Returns how many bytes behind the packet were
-    /// handled with it.
+    /// Retains a message, delivers it to its subscribers, and answers the client. Returns the number of input bytes after
+    /// the packet that were handled in the same burst.
     #[inline(always)]
     #[allow(clippy::too_many_arguments, reason = "a client, its packet, and the message in it")]
     fn publish_now(
         &mut self,
         slot: u32,
         conn: ConnId,
-        published: &Published<'_>,
+        published: &AcceptedPublish<'_>,
         message: &MessageRef<'_>,
-        input: Input<'_>,
+        input: PacketInput<'_>,
         routes: &mut RouteCache,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        let mut cache = self.take_cache();
+        let mut cache = self.take_encode_cache();
         let (ticket, retained) =
             if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
-        let burst = self.burst_of(slot, published, message, input, routes, fx);
+        let burst = self.detect_burst(slot, published, message, input, routes, fx);
         let staged = self.outbox.staged_count;
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
-            None => {
-                self.dispatch(message, &mut cache, Some(slot), Marks { retained, is_will: false }, routes, fx)
-            }
+            None => self.dispatch(
+                message,
+                &mut cache,
+                Some(slot),
+                DispatchMetadata { retained, is_will: false },
+                routes,
+                fx,
+            ),
         };
         if let Some(burst) = &burst
             && message.qos > QoS::AtMostOnce
             && routes.targets.has_log
         {
-            routes.trail.note(message, self.outbox.next_batch());
+            routes.trail.record_message(message, self.outbox.next_batch());
             self.log_burst(slot, published.ticket, burst, message, now, fx);
-        } else if published.ticket.qos() > QoS::AtMostOnce && recipients.observed != Observed::Done {
-            self.answer_observed(slot, published.ticket, &recipients, ticket, staged, now, fx);
+        } else if published.ticket.qos() > QoS::AtMostOnce && recipients.observed != ObserverOutcome::Done {
+            self.answer_observed_publish(slot, published.ticket, &recipients, ticket, staged, now, fx);
         } else if published.ticket.qos() > QoS::AtMostOnce {
             let reason = recipients.reason(message.qos);
-            let may_wait =
-                self.has_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
+            let may_wait = self.has_raft_log()
+                && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
             if !may_wait || !self.log_publish(slot, published.ticket, reason, ticket, staged, now, fx) {
                 self.answer_publish(slot, conn, published.ticket, reason, ticket, fx);
             }
@@ -284,11 +294,11 @@ impl Shard {
             self.deliver_to_publisher(slot, routes, message, &mut cache, fx);
         }
         if routes.trail.has_ended {
-            self.end_trail(slot, &mut routes.trail, now, fx);
+            self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
-        self.targets.keep_many(&mut routes.targets);
+        self.targets.cache_if_large(&mut routes.targets);
         self.buffers.encode_cache = Some(cache);
-        burst.map_or(0, |burst| burst.length() - input.packet)
+        burst.map_or(0, |burst| burst.total_bytes() - input.packet)
     }
 
     /// Delivers a message to the client that has published it.
@@ -301,8 +311,8 @@ impl Shard {
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) {
-        let origin = Origin {
-            publication: self.publications.last(),
+        let origin = MessageOrigin {
+            publication: self.publications.last_id(),
             from: Some(slot),
             is_observed: targets.is_observed,
             is_ordered: trail.is_last_ordered,
@@ -312,49 +322,62 @@ impl Shard {
         }
     }
 
-    /// Publishes a message that does not come from a client's connection: `$SYS`, an operator's or a delayed message.
-    /// It is retained if it says so.
+    /// Publishes a message that does not come from a client's connection: `$SYS`, an operator's or a delayed message. The
+    /// message is retained if it has the retain flag.
     pub fn publish_local(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
-        self.publish_own(message, None, fx);
+        self.publish_from_node(message, None, fx);
     }
 
-    /// The same for any message of the node. Only a will has an `end`.
-    pub(super) fn publish_own(&mut self, message: &MessageRef<'_>, end: Option<End>, fx: &mut impl Effects) {
-        let will_of = self.source.client_of(message);
+    /// Publishes a message that the node itself creates. `end` is the end of the connection, and is set only for a will.
+    pub(super) fn publish_from_node(
+        &mut self,
+        message: &MessageRef<'_>,
+        end: Option<ConnectionEnd>,
+        fx: &mut impl Effects,
+    ) {
+        let will_of = self.source.will_client_of(message);
         let Ok(new) = self.rewritten_message(will_of, message, fx) else {
-            return self.dropped(None, message, DropReason::InvalidTopic, fx);
+            return self.record_drop(None, message, DropReason::InvalidTopic, fx);
         };
         let message = &new.as_ref().map_or(*message, Message::view);
-        if !will_of.is_some_and(|client| self.postpone(client, None, end, message, fx)) {
+        if !will_of.is_some_and(|client| self.submit_for_review(client, None, end, message, fx)) {
             self.skip_review(message, fx);
             self.publish_rewritten(message, end, fx);
         }
     }
 
-    /// The same for a message that has its final topic. Returns the ticket of its write, if it is retained or delayed.
+    /// Publishes a node's message whose topic is already rewritten. Returns the ticket of the disk write, if it is retained
+    /// or delayed.
     pub(super) fn publish_rewritten(
         &mut self,
         message: &MessageRef<'_>,
-        end: Option<End>,
+        end: Option<ConnectionEnd>,
         fx: &mut impl Effects,
     ) -> Option<Ticket> {
         if self.is_delayed(message.topic) {
-            return self.delay(None, message, fx).1;
+            return self.store_delayed_message(None, message, fx).1;
         }
-        let mut cache = self.take_cache();
+        let mut cache = self.take_encode_cache();
         let at = end.and_then(|end| self.will_stamp(message, end, fx));
         let (ticket, retained) =
             if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next();
-        self.dispatch(message, &mut cache, None, Marks { retained, is_will: end.is_some() }, &mut routes, fx);
+        self.dispatch(
+            message,
+            &mut cache,
+            None,
+            DispatchMetadata { retained, is_will: end.is_some() },
+            &mut routes,
+            fx,
+        );
         self.targets.relayed = Some(routes);
         self.buffers.encode_cache = Some(cache);
         ticket
     }
 
-    /// Hands a message to the retained store. Returns the ticket of the answer if it comes later, and the stamp of the message if
+    /// Passes a message to the retained store. Returns a ticket if the store answers later, and the stamp of the message if
     /// it is retained.
     pub(super) fn retain(
         &mut self,
@@ -367,23 +390,23 @@ impl Shard {
             return (None, None);
         }
         self.stats.messages_retained += 1;
-        let ticket = self.tickets.hold(None);
+        let ticket = self.tickets.add_hold(None);
         let (wait, stamp) = fx.retain(cache.shared_message(message), at, ticket);
-        if wait == Wait::Over {
+        if wait == Completion::Over {
             self.tickets.cancel(ticket);
         }
-        ((wait == Wait::Later).then_some(ticket), stamp)
+        ((wait == Completion::Later).then_some(ticket), stamp)
     }
 
-    /// Whether messages to a topic are published later. The topic counts with its mountpoint: as in 4.4, a client with a
+    /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
     /// mountpoint cannot delay messages.
     pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.settings.delayed && delayed::is_delayed(topic)
     }
 
-    /// Takes the delayed message of a client, and answers it.
+    /// Stores the delayed message of a client, and answers its PUBLISH.
     #[inline(never)]
-    pub(super) fn publish_later(
+    pub(super) fn accept_delayed_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -393,45 +416,46 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.refuses_delayed(Some(slot), message) {
-            self.dropped(Some(slot), message, DropReason::NoCapacity, fx);
+            self.record_drop(Some(slot), message, DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let staged = self.outbox.staged_count;
-        let (reason, ticket) = self.delay(Some(slot), message, fx);
+        let (reason, ticket) = self.store_delayed_message(Some(slot), message, fx);
         if reason.is_error() || !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
             self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
     }
 
-    /// Has a message published later. Returns the answer, and the ticket with which it comes if the message was accepted.
-    fn delay(
+    /// Stores a delayed message. Returns the reason code and, if the message was accepted, the ticket that the answer waits
+    /// for.
+    fn store_delayed_message(
         &mut self,
         publisher: Option<u32>,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> (Reason, Option<Ticket>) {
         let Some((topic, due)) = delayed::parse(message.topic, message.created) else {
-            self.dropped(publisher, message, DropReason::InvalidTopic, fx);
+            self.record_drop(publisher, message, DropReason::InvalidTopic, fx);
             return (Reason::TopicNameInvalid, None);
         };
-        let ticket = self.tickets.hold(None);
-        let (later, stamp) = (MessageRef { topic, ..*message }, fx.stamp());
-        if !fx.delay(&later, due, stamp, ticket) {
+        let ticket = self.tickets.add_hold(None);
+        let (later, stamp) = (MessageRef { topic, ..*message }, fx.next_stamp());
+        if !fx.store_delayed(&later, due, stamp, ticket) {
             self.tickets.cancel(ticket);
-            self.dropped(publisher, message, DropReason::Delayed, fx);
+            self.record_drop(publisher, message, DropReason::Delayed, fx);
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;
-        self.copy_delayed(publisher, delayed::key(due, stamp), &later);
-        fx.event(Event::Delayed { message });
-        // Its subscribers are only looked up when it is published.
+        self.replicate_delayed_message(publisher, delayed::key(due, stamp), &later);
+        fx.report_event(Event::Delayed { message });
+        // The subscribers of a delayed message are looked up only when it is published, so the answer is always success.
         (Reason::Success, Some(ticket))
     }
 
-    /// Counts messages of a client, and their answers.
+    /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
     #[inline(always)]
     pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
-        self.clients[slot].info.counts.received(qos, count);
+        self.clients[slot].info.counts.count_received(qos, count);
         let stats = &mut self.stats;
         stats.messages_received += count;
         stats.messages_publish += count;
@@ -451,11 +475,11 @@ impl Shard {
     }
 
     /// Drops or refuses a message if the node is short of memory. Returns false if the message is accepted.
-    fn is_short_of_memory(
+    fn refuse_if_memory_short(
         &mut self,
         slot: u32,
         conn: ConnId,
-        published: &Published<'_>,
+        published: &AcceptedPublish<'_>,
         fx: &mut impl Effects,
     ) -> bool {
         let pressure = fx.pressure();
@@ -464,7 +488,7 @@ impl Shard {
         }
         if published.qos == QoS::AtMostOnce {
             self.stats.overload_qos0 += 1;
-            // A gateway may wait for the answer.
+            // Answer even a QoS 0 message, because a gateway may wait for the answer.
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
             return true;
         }
@@ -491,9 +515,9 @@ impl Shard {
     }
 }
 
-/// The message of an interceptor, with the QoS and the publisher of the original.
+/// Returns an interceptor's replacement message, with the QoS and the publisher of the original.
 #[cold]
 #[inline(never)]
-fn stand_in<'a>(replacement: &'a Message, original: &MessageRef<'a>) -> MessageRef<'a> {
+fn replacement_view<'a>(replacement: &'a Message, original: &MessageRef<'a>) -> MessageRef<'a> {
     MessageRef { qos: original.qos, publisher: original.publisher, ..replacement.view() }
 }

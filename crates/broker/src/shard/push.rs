@@ -10,26 +10,32 @@ use mqtt::Now;
 use super::Shard;
 use super::handoff::FETCH_LIMIT_MS;
 use crate::access::Verdict;
-use crate::client::{Client, Disconnected, Fetching, State};
+use crate::client::{Client, DisconnectedSession, FetchingSession, State};
 use crate::effects::Effects;
-use crate::migration::{HandoffMessage, Offer};
-use crate::pushes::Moves;
-use crate::registry::pushed_claim;
+use crate::migration::{HandoffMessage, SessionOffer};
+use crate::pushes::SessionMoveCounts;
+use crate::registry::claim_for_pushed_session;
 use crate::routes::Destination;
-use crate::session_log::{Header, encode_header};
+use crate::session_log::{SessionHeader, encode_header};
 
-/// Slots that one step of a push looks at.
+/// Maximum number of client slots that one step of a session push examines.
 const SLOTS_A_STEP: usize = 4_096;
 
-/// The old node.
+/// Session push on the node that gives the sessions away.
 impl Shard {
     /// Begins to push up to `count` sessions, each to a random recipient. The attempts of an earlier push are not counted any more.
     pub fn begin_push(&mut self, count: usize, recipients: Vec<Destination>) {
         self.pushes.begin(count, recipients, self.clients.slot_end());
     }
 
-    /// Offers up to `batch` more sessions. Returns the attempts that have ended since the last call; `None`: the push is over.
-    pub fn continue_push(&mut self, batch: usize, now: Now, fx: &mut impl Effects) -> Option<Moves> {
+    /// Offers up to `batch` more sessions. Returns the attempts that have ended since the last call, or `None` if the push
+    /// is over.
+    pub fn continue_push(
+        &mut self,
+        batch: usize,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Option<SessionMoveCounts> {
         if self.pushes.is_over() {
             return None;
         }
@@ -41,7 +47,7 @@ impl Shard {
         {
             slots += 1;
             if self.clients.get(slot).is_some_and(|client| self.is_movable(client)) {
-                self.offer(slot, now, fx);
+                self.offer_session(slot, now, fx);
                 offers += 1;
             }
         }
@@ -68,13 +74,13 @@ impl Shard {
             && self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < client.stamp)
     }
 
-    fn offer(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    fn offer_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let is_will_allowed = self.is_will_allowed(slot, now);
         let client = &self.clients[slot];
         let State::Disconnected(kept) = &client.state else { return };
         let (bytes, mut header) = (client.kept_bytes(), Vec::with_capacity(128));
         encode_header(client, &mut header);
-        let offer = Offer {
+        let offer = SessionOffer {
             ends_in_ms: kept.ends_at.map(|at| at.since(now)),
             will_in_ms: kept.will_at.filter(|_| is_will_allowed).map(|at| at.since(now)),
             bytes: bytes as u64,
@@ -82,42 +88,42 @@ impl Shard {
             is_stored: client.is_stored,
             header: &header,
         };
-        let to = self.pushes.add(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
+        let to = self.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);
     }
 }
 
-/// The recipient.
+/// Session push on the node that receives the sessions.
 impl Shard {
-    pub(super) fn takes_offer(&self, bytes: u64, fx: &impl Effects) -> bool {
-        self.settings.registry && !self.is_stopping && fx.takes_offer(bytes)
+    pub(super) fn can_accept_offer(&self, bytes: u64, fx: &impl Effects) -> bool {
+        self.settings.registry && !self.is_stopping && fx.accepts_offer(bytes)
     }
 
-    /// Does steps 1 and 2 of a handoff, or declines.
+    /// Handles the offer of a session: claims the client id and requests the session (handoff steps 1 and 2), or declines.
     pub(super) fn session_offered(
         &mut self,
         from: Destination,
         id: &str,
-        offer: Offer<'_>,
+        offer: SessionOffer<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(header) = Header::decode(offer.header) else {
+        let Some(header) = SessionHeader::decode(offer.header) else {
             self.stats.frames_bad += 1;
             return;
         };
-        let mut client = Client::stored(id.to_owned(), &header, self.settings.zone(&header.zone));
+        let mut client = Client::from_stored_header(id.to_owned(), &header, self.settings.zone(&header.zone));
         let is_contested = self.clients.find(id).is_some()
             || self.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
         if is_contested
-            || !self.takes_offer(offer.bytes, fx)
+            || !self.can_accept_offer(offer.bytes, fx)
             || (offer.is_stored && !client.belongs_on_disk())
         {
             return HandoffMessage::OfferDeclined.send(from, id, fx);
         }
         let [ends_at, will_at] = [offer.ends_in_ms, offer.will_in_ms].map(|ms| ms.map(|ms| now.plus(ms)));
-        let stamp = pushed_claim(header.stamp);
-        let fetching = Fetching {
+        let stamp = claim_for_pushed_session(header.stamp);
+        let fetching = FetchingSession {
             from,
             request: self.rng.next(),
             stamp,
@@ -126,21 +132,22 @@ impl Shard {
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
             old_stamp: header.stamp,
-            offered: Some(Disconnected { ends_at, will_at, ..Disconnected::default() }),
+            offered: Some(DisconnectedSession { ends_at, will_at, ..DisconnectedSession::default() }),
         };
         self.claim(&client.id, Some(stamp), fx);
-        fetching.ask(id, fx);
-        // The expiry comes with the session. Until then the session log must not count this slot as in use.
+        fetching.send_request(id, fx);
+        // The expiry interval arrives with the session. Until then the session log must not count this slot as in use.
         (client.stamp, client.expiry, client.info.keepalive) = (stamp, 0, offer.keepalive);
         client.state = State::Fetching(Box::new(fetching));
         let slot = self.clients.add(client);
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 }
 
 impl Client {
-    /// Sets the timers of an offered session that has arrived. Its old node has judged the will, as only that node knew the login.
-    pub(super) fn continue_timers(&mut self, timers: Disconnected) {
+    /// Sets the timers of a pushed session that has arrived. The old node has authorized the will, as only it knew the
+    /// login.
+    pub(super) fn continue_timers(&mut self, timers: DisconnectedSession) {
         self.will.take_if(|_| timers.will_at.is_none());
         if let Some(will) = &mut self.will {
             will.verdict = Some(Arc::new(Verdict::Allow.into()));

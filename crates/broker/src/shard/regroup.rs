@@ -9,40 +9,43 @@ use super::dispatch::RemotePicks;
 use crate::client::{Client, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::frame::{self, HOPS_MAX, Head, Reach};
-use crate::groups::{Candidate, GroupTargets, Publisher, choose, shared_key, tag_of};
+use crate::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
+use crate::groups::{
+    CandidateDestination, GroupTargets, SelectionInput, choose_member, group_tag, shared_key,
+};
 use crate::mailbox::QueuedMessage;
 use crate::routes::Destination;
 use crate::targets::Targets;
 
 impl Shard {
-    /// Gives a message whose group member has gone to another member, if there is any. `hops_left`: how often the message may
-    /// move on if that member has gone too.
-    pub(super) fn give_to_another(
+    /// Gives a message whose shared group member has gone to another member, if there is any. `hops_left` limits how often
+    /// the message is redispatched if that member has gone too.
+    pub(super) fn redispatch_to_group(
         &mut self,
         key: &str,
         message: &Message,
         hops_left: u8,
         fx: &mut impl Effects,
     ) {
-        let Some(mut group) = self.subscriptions.group(key, fx.interest()) else { return };
+        let Some(mut group) = self.subscriptions.group_targets_by_key(key, fx.interest()) else { return };
         if self.is_stopping && group.candidates.iter().any(|c| c.destination.is_peer()) {
             group.candidates.retain(|c| c.destination.is_peer());
         }
         let view = message.view();
         let publisher =
-            Publisher { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
-        let Some((candidate, pick)) = choose(&group, &publisher, &mut Default::default(), &mut self.rng)
+            SelectionInput { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
+        let Some((candidate, pick)) =
+            choose_member(&group, &publisher, &mut Default::default(), &mut self.rng)
         else {
             return;
         };
         if candidate.is_absent {
             return self.keep_for_group(key, candidate.destination, message.clone(), fx);
         }
-        let publication = self.publications.next();
-        let head = Head {
+        let publication = self.publications.next_id();
+        let head = FrameHeader {
             publication,
-            reach: Reach::Picks(hops_left),
+            reach: FrameRecipients::Picks(hops_left),
             retained: None,
             is_burst: false,
             is_ordered: false,
@@ -59,12 +62,12 @@ impl Shard {
         }
     }
 
-    /// Gives a message that waited for a member of a shared group to another member, as that one's session has gone. Returns
-    /// false if the group has gone too.
+    /// Gives a queued message of a shared group to another member, because the session that had it is gone. Returns false if
+    /// the group is gone too.
     pub(super) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
         let group = self.group_key(queued, fx);
         if let Some(key) = &group {
-            self.give_to_another(key, &queued.message, HOPS_MAX, fx);
+            self.redispatch_to_group(key, &queued.message, HOPS_MAX, fx);
         }
         group.is_some()
     }
@@ -73,41 +76,49 @@ impl Shard {
         self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter))
     }
 
-    /// The group from which a message of QoS 1 or 2 came, if it has members. The tag finds it, as the session may have left it.
+    /// The shared group of a queued QoS 1 or 2 message, if it has members. Found by its tag, as the session may have left
+    /// the group.
     fn group_of(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<GroupTargets> {
         if queued.group == 0 || queued.options().qos == 0 {
             return None;
         }
         let mut targets = Targets::default();
         self.subscriptions.look_up(&mut targets, queued.message.view().topic, fx.interest());
-        let is_it = |group: &GroupTargets| tag_of(&shared_key(&group.name, &group.filter)) == queued.group;
+        let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == queued.group;
         targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 
-    /// Gives the messages of groups that a session has left to their other members. A connected client keeps its window, as it is
-    /// about to acknowledge those messages.
-    pub(super) fn give_back_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
+    /// Returns the messages of shared groups that a session has left to the other members. A connected client keeps its
+    /// inflight window, as it is about to acknowledge those messages.
+    pub(super) fn give_back_to_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
         let groups = self.clients[slot].groups();
         let tags: Vec<u32> =
             groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
-        self.give_back_where(slot, |tag| !tags.contains(&tag), |_| true, fx);
+        self.give_back_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
     }
 
-    /// Gives the group messages of a session that stays on the disk of a stopping node to members on other nodes.
+    /// Gives the shared group messages of a session to members on other nodes. Used when the node stops with the session on
+    /// disk.
     pub(super) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.give_back_where(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
+        self.give_back_group_messages(
+            slot,
+            |_| true,
+            |member| member.destination.is_peer() && !member.is_absent,
+            fx,
+        );
     }
 
-    /// Takes the messages with a tag that `is_given` selects out of a session, if their group has a member that `is_heir` selects.
-    fn give_back_where(
+    /// Moves a session's messages to other group members, if `is_given` accepts the group's tag and `is_heir` accepts a
+    /// member.
+    fn give_back_group_messages(
         &mut self,
         slot: u32,
         is_given: impl Fn(u32) -> bool,
-        is_heir: impl Fn(&Candidate) -> bool,
+        is_heir: impl Fn(&CandidateDestination) -> bool,
         fx: &mut impl Effects,
     ) {
         let client = &self.clients[slot];
-        // The Raft log gives back the messages of replicated sessions.
+        // For replicated sessions, the Raft log itself returns the messages to their groups.
         if client.is_replicated || !client.is_here() {
             return;
         }
@@ -122,14 +133,14 @@ impl Shard {
             return;
         }
         self.clients[slot].remove_group_messages(&tags);
-        self.clients.note_change(slot);
+        self.clients.mark_changed(slot);
         for queued in of_groups.iter().filter(|queued| tags.contains(&queued.group)) {
             self.give_back_to_group(queued, fx);
         }
     }
 
-    /// Takes a frame that a lost peer has not acknowledged. Its QoS 1 message goes to other members of the groups that were picked
-    /// there. The peer may have delivered it, so a message of another QoS must not.
+    /// Handles a frame that a lost peer has not acknowledged. A QoS 1 message goes to other members of the shared groups
+    /// that were picked there. Messages of QoS 0 or 2 do not, because the peer may have delivered them.
     pub fn frame_unacknowledged(&mut self, peer: Destination, bytes: &[u8], fx: &mut impl Effects) {
         let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
@@ -140,13 +151,13 @@ impl Shard {
         }
     }
 
-    /// Keeps a new message for a group if the picked member is out of reach, or if it must not overtake earlier messages that wait
-    /// there. Returns false if it can go to the member.
+    /// Queues a new message in the backlog of its shared group if the picked member is unreachable, or if earlier messages
+    /// wait there. Returns false if the message can go to the member.
     #[cold]
-    pub(super) fn waits_for_group(
+    pub(super) fn hold_for_group_if_needed(
         &mut self,
         group: &GroupTargets,
-        member: &Candidate,
+        member: &CandidateDestination,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
@@ -157,7 +168,7 @@ impl Shard {
             self.keep_for_group(&key, destination, message.to_message(), fx);
         }
         if member.is_absent {
-            self.count_queued(destination, message, fx);
+            self.count_buffered_for_peer(destination, message, fx);
         }
         waits
     }
@@ -175,16 +186,16 @@ impl Shard {
         }
         self.group_backlog.push(key, destination, message);
         while let Some(destination) = self.group_backlog.drop_excess(key) {
-            fx.dropped_for(destination, DropReason::NodeQueueFull, 1);
+            fx.report_dropped_for_peer(destination, DropReason::NodeQueueFull, 1);
         }
     }
 
-    /// Gives waiting messages to groups that have a member again. A group without any member keeps them while a node is out of reach:
-    /// its client may be about to subscribe on another node.
+    /// Delivers the backlog of shared groups that have a member again. A group without members keeps its backlog while a
+    /// node is unreachable: a client of that node may be about to subscribe on another node.
     pub(super) fn serve_group_backlog(&mut self, now: Now, fx: &mut impl Effects) {
-        for key in self.group_backlog.begin_check(now) {
+        for key in self.group_backlog.begin_member_search(now) {
             let has_member = self.has_reachable_member(&key, fx);
-            if !has_member && fx.interest().is_cut() {
+            if !has_member && fx.interest().has_unreachable_peer() {
                 continue;
             }
             let Some((destination, messages)) =
@@ -193,9 +204,9 @@ impl Shard {
                 continue;
             };
             if has_member {
-                messages.iter().for_each(|message| self.give_to_another(&key, message, HOPS_MAX, fx));
+                messages.iter().for_each(|message| self.redispatch_to_group(&key, message, HOPS_MAX, fx));
             } else if destination.is_peer() {
-                fx.dropped_for(destination, DropReason::NodeGone, messages.len() as u64);
+                fx.report_dropped_for_peer(destination, DropReason::NodeGone, messages.len() as u64);
             }
         }
     }
@@ -205,32 +216,32 @@ impl Shard {
         self.group_backlog.keys().any(|key| self.has_reachable_member(key, fx))
     }
 
-    /// Reports the messages that still wait for groups when the node has stopped.
+    /// Drops and reports the messages that still wait for shared groups when the node has stopped.
     pub fn abandon_group_backlog(&mut self, fx: &mut impl Effects) {
         for key in self.group_backlog.keys().cloned().collect::<Vec<_>>() {
             let count = self.group_backlog.take(&key, true).map_or(0, |(_, messages)| messages.len());
-            self.dropped_for_group(&key, count, DropReason::NodeStopped, fx);
+            self.record_group_drops(&key, count, DropReason::NodeStopped, fx);
         }
     }
 
     fn has_reachable_member(&self, key: &str, fx: &impl Effects) -> bool {
-        let group = self.subscriptions.group(key, fx.interest());
+        let group = self.subscriptions.group_targets_by_key(key, fx.interest());
         group.is_some_and(|group| group.candidates.iter().any(|c| !c.is_absent))
     }
 }
 
 impl Client {
-    /// Messages of shared groups that another member may get instead: those of QoS 1 and 2 that wait, and those of QoS 1 in the window
-    /// of a session without connection. QoS 2 messages that were sent stay with the client [MQTT-4.8.2-5].
+    /// Messages of shared groups that another member may get instead: queued QoS 1 and 2 messages, and inflight QoS 1
+    /// messages of a disconnected session. QoS 2 messages that were sent stay with the client [MQTT-4.8.2-5].
     pub(super) fn group_messages(&self) -> Vec<QueuedMessage> {
         let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
-        let window = inflight.into_iter().flat_map(crate::client::unacknowledged);
+        let window = inflight.into_iter().flat_map(crate::client::unacknowledged_messages);
         let held = self.arriving.iter().flat_map(|arriving| &arriving.held);
         let waiting = self.mailbox.iter().chain(held).filter(|q| q.group != 0 && q.options().qos > 0);
         window.filter(|queued| queued.group != 0).chain(waiting.cloned()).collect()
     }
 
-    /// Removes those of [`Client::group_messages`] that have one of the tags.
+    /// Removes the messages of [`Client::group_messages`] whose group tag is in `tags`.
     fn remove_group_messages(&mut self, tags: &[u32]) {
         let is_removed = |queued: &QueuedMessage| queued.options().qos > 0 && tags.contains(&queued.group);
         if let State::Disconnected(kept) = &mut self.state {

@@ -1,46 +1,46 @@
-//! Retained messages for new subscriptions. They are fetched in batches: few while the client reads slowly, and few for one
-//! client in one turn.
+//! Retained messages for new subscriptions. They are fetched in batches, so that few are in memory while a client reads
+//! slowly, and one client cannot take up a whole turn of the event loop.
 
 use super::Shard;
-use super::deliver::granted;
+use super::deliver::delivery_qos;
 use crate::effects::Effects;
 use crate::linked;
-use crate::mailbox::{QueuedMessage, Replay};
+use crate::mailbox::{QueuedMessage, RetainedReplay};
 use crate::replicated::attachment::Attachment;
-use crate::retained::Search;
+use crate::retained::RetainedSearch;
 use crate::subscription::Options;
 
-/// Retained messages that are fetched at a time for a new subscription.
+/// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;
-/// Retained topics that are searched for one client in one turn, which takes a millisecond.
+/// Maximum number of retained topics that are searched for one client in one turn. That many take a millisecond.
 const LOOKS_MAX: usize = 2_000;
 
 impl Shard {
-    /// Notes that a new subscription is owed the retained messages. They are searched when all nodes know the subscription, as
-    /// a newer message may come until then.
-    pub(super) fn owe_retained(&mut self, slot: u32, filter: &str, options: Options) {
-        // Without the retainer no message can replace those that were retained before, so they are outdated.
+    /// Schedules the retained messages for a new subscription. They are searched only when all nodes know the subscription,
+    /// because a newer message may come until then.
+    pub(super) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options) {
+        // While the retainer is off, stored retained messages cannot be replaced, so they count as outdated.
         if !self.settings.retains {
             return;
         }
-        let replay = Replay { filter: filter.into(), options, after: None };
+        let replay = RetainedReplay { filter: filter.into(), options, after: None };
         let client = &mut self.clients[slot];
         let subscriptions = client.subscriptions().len();
         client.mailbox.add_replay(replay, subscriptions);
     }
 
-    /// Begins to send the retained messages that new subscriptions are owed.
-    pub(super) fn replay(&mut self, slot: u32, fx: &mut impl Effects) {
+    /// Begins to send the scheduled retained messages of new subscriptions.
+    pub(super) fn start_retained_replay(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if !self.pending.has_suback(client.serial) && client.mailbox.replays().next().is_some() {
-            // As far as a batch reaches, retained messages go before those that are published from now on: the client would take
-            // an older one for the last one [MQTT-4.6.0-6].
-            while self.has_capacity_for_batch(slot) && self.fetch_replay(slot, fx) {}
+            // Queue up to a batch of retained messages before any newly published message. Otherwise the client would take
+            // an older value for the latest one [MQTT-4.6.0-6].
+            while self.has_capacity_for_batch(slot) && self.fetch_retained_batch(slot, fx) {}
         }
-        self.pump(slot, fx);
+        self.send_queued(slot, fx);
     }
 
-    /// True if so few messages wait that a batch of retained ones displaces none.
+    /// True if the mailbox has room for a batch of retained messages without dropping any queued message.
     fn has_capacity_for_batch(&self, slot: u32) -> bool {
         let client = &self.clients[slot];
         let len = client.mailbox.len();
@@ -50,13 +50,13 @@ impl Shard {
 
     /// Moves the next retained messages of a new subscription into the mailbox. Returns false if there are no more, or if the
     /// search has to go on in the next turn, so that other clients are served too.
-    pub(super) fn fetch_replay(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
+    pub(super) fn fetch_retained_batch(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
         let waits = |own: &mut Attachment| own.awaits_retained || own.switch.is_some();
         if self.searching.contains(&slot) || self.outbox.attachment(slot).is_some_and(waits) {
             return false;
         }
         let client = &mut self.clients[slot];
-        if client.mailbox.holds_qos0() {
+        if client.mailbox.awaits_qos0_from_log() {
             return false;
         }
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
@@ -69,8 +69,9 @@ impl Shard {
         {
             batch.clear();
             let after = replay.after.take();
-            let mut search = Search { filter: &replay.filter, after, messages_left: limit, looks_left };
-            let more = fx.retained(&mut search, &mut batch);
+            let mut search =
+                RetainedSearch { filter: &replay.filter, after, messages_left: limit, looks_left };
+            let more = fx.search_retained(&mut search, &mut batch);
             looks_left = search.looks_left;
             replay.after = search.after;
             let options = Options { retain_as_published: true, ..replay.options };
@@ -78,11 +79,11 @@ impl Shard {
                 client.mailbox.replays_mut().pop_front();
             }
             for message in batch.drain(..) {
-                if options.no_local && linked::is_own(&message.view(), &client.id) {
+                if options.no_local && linked::is_own_message(&message.view(), &client.id) {
                     continue;
                 }
-                let message = if is_link { linked::with_time(&message.view()) } else { message };
-                let qos = granted(options.qos, message.view().qos, &client.zone);
+                let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
+                let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
                 if client.is_replicated && qos > 0 {
                     self.outbox.queue_retained(
                         slot,
@@ -93,7 +94,7 @@ impl Shard {
                     found = true;
                     continue;
                 }
-                // The capacity was checked. They wait even where QoS 0 messages usually do not.
+                // The capacity was checked. Retained QoS 0 messages are queued even where other QoS 0 messages are not.
                 let mut queued = QueuedMessage::new(message, Options { qos, ..options }, 0);
                 if client.is_replicated {
                     queued.publication = super::fetch::LIVE;

@@ -1,35 +1,36 @@
-//! Messages into the Raft log and out of it, and the answers that wait until a quorum of disks has a request.
+//! Sends messages to the Raft log and receives them from it. Also delays acknowledgements until a quorum has committed a
+//! request.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mqtt::packet::{Ack, AckKind};
-use mqtt::session::{AckTicket, Burst, Published, Request, Session};
+use mqtt::session::{AcceptedPublish, AckTicket, Burst, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
-use super::events::report_of_log;
+use super::events::report_replicated_event;
 use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
 use crate::client::{Client, State};
 use crate::drops::DropReason;
-use crate::effects::{Effects, Extent, Ticket};
-use crate::event::Cause;
-use crate::frame::{self, Head, Reach};
-use crate::pending::Pending;
-use crate::replicated::attachment::{Attachment, Unopened};
-use crate::replicated::notice::{Answer, Counted, Held, Mode, Notice};
+use crate::effects::{Effects, RouteSyncScope, Ticket};
+use crate::event::ConnectionEndCause;
+use crate::frame::{self, FrameHeader, FrameRecipients};
+use crate::pending::PendingAction;
+use crate::replicated::attachment::{Attachment, UnopenedSession};
+use crate::replicated::notice::{AttachAnswer, CountedSessionEvent, Notice, ReplicaMode, ResyncedSession};
 use crate::replicated::queue::packet_id;
-use crate::replicated::request::{self, Address, Change, Extension, Publisher};
+use crate::replicated::request::{self, ConnAddress, Extension, Publisher, SessionUpdate};
 use crate::replicated::unreleased::Fingerprint;
-use crate::replicated::wait::{Then, Wait};
-use crate::replicated::{Batch, Notices, short_wait_ms};
+use crate::replicated::wait::{AfterCommit, CommitWait};
+use crate::replicated::{Notices, RequestBatch, short_wait_ms};
 use crate::subscription::Subscription;
 use crate::targets::Targets;
 
-/// The side of the driver.
+/// Functions that the driver of the shard calls.
 impl Shard {
     /// The requests of this turn, for [`crate::replicated::Replica::submit`].
-    pub fn take_batch(&mut self, now: Now) -> Option<Batch> {
+    pub fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
         let batch = self.outbox.take_batch(self.subscriptions.destination.number(), now);
         self.stats.messages_dropped += std::mem::take(&mut self.outbox.dropped);
         batch
@@ -42,46 +43,48 @@ impl Shard {
                 Notice::History { has_rules_3, is_alone } => {
                     (self.outbox.has_rules_3, self.outbox.is_alone) = (has_rules_3, is_alone)
                 }
-                Notice::Outlook(outlook) => self.outbox.patience.set(outlook, now),
+                Notice::Outlook(outlook) => self.outbox.patience.set_outlook(outlook, now),
                 Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
                 Notice::Weights(weights) => self.outbox.weights = weights,
                 Notice::Allowance(allowance) => self.outbox.allowance = allowance,
                 Notice::Reset => {
                     self.outbox.disturbed_at = now;
-                    self.resync(Vec::new(), now, fx)
+                    self.resync_with_replica(Vec::new(), now, fx)
                 }
-                Notice::Resync(held) => self.resync(held, now, fx),
+                Notice::Resync(held) => self.resync_with_replica(held, now, fx),
                 Notice::Confirmed(batch) => {
-                    self.outbox.confirmed(batch);
+                    self.outbox.mark_confirmed(batch);
                     while let Some(wait) = self.outbox.waits.pop_front_if(|wait| wait.batch <= batch) {
-                        self.confirm(wait, now, fx);
+                        self.finish_committed_wait(wait, now, fx);
                     }
                 }
                 Notice::Routed(batch) => {
                     while let Some(wait) = self.outbox.unrouted.pop_front_if(|wait| wait.batch <= batch) {
-                        self.routed(wait, now, fx);
+                        self.finish_routed_wait(wait, now, fx);
                     }
                 }
-                Notice::Answer(Address { slot, serial, .. }, Answer::Attached(attached)) => {
-                    self.outbox.unopened.insert(serial, Unopened { slot, attached, items: Vec::new() });
+                Notice::Answer(ConnAddress { slot, serial, .. }, AttachAnswer::Attached(attached)) => {
+                    self.outbox
+                        .unopened
+                        .insert(serial, UnopenedSession { slot, attached, items: Vec::new() });
                 }
-                Notice::Answer(to, answer) => self.log_answered(to.slot, to.serial, answer, now, fx),
-                Notice::Owner(serial, facts) => self.owner_in_replica(serial, &facts, now, fx),
+                Notice::Answer(to, answer) => self.on_attach_answer(to.slot, to.serial, answer, now, fx),
+                Notice::Owner(serial, facts) => self.receive_owner_from_replica(serial, &facts, now, fx),
                 Notice::Inherits(to) => self.allow_inherited(to.slot),
-                Notice::Deliver(to, item) => self.deliver_logged(to.slot, to.serial, item, fx),
+                Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
                 Notice::Displaced(to, cause) => {
-                    self.open_now(to.serial, now, fx);
+                    self.open_session_by_serial(to.serial, now, fx);
                     if self
                         .outbox
                         .attachment(to.slot)
                         .is_some_and(|attachment| attachment.serial == to.serial)
                     {
-                        let reason = if cause == Cause::NoQuorum {
+                        let reason = if cause == ConnectionEndCause::NoQuorum {
                             Reason::ServerBusy
                         } else {
                             Reason::SessionTakenOver
                         };
-                        self.dismiss(to.slot, reason, cause, now, fx);
+                        self.disconnect_with_reason(to.slot, reason, cause, now, fx);
                     }
                 }
                 Notice::Will(mut will) => {
@@ -89,21 +92,21 @@ impl Shard {
                     self.deliver_will(*will, now, fx);
                     self.source.will_of = None;
                 }
-                Notice::QueuedWill(to, client, end) => self.note_queued_will(to, client, end),
-                Notice::Event(client, event) => report_of_log(client.view(), &event, fx),
-                Notice::Backlog(to, backlog) => self.note_backlog(to.slot, to.serial, backlog),
-                Notice::Moved(to, end) => self.note_moved(to.slot, to.serial, end),
-                Notice::Fetched(number, contents) => self.fetched(number, contents, fx),
+                Notice::QueuedWill(to, client, end) => self.record_queued_will(to, client, end),
+                Notice::Event(client, event) => report_replicated_event(client.view(), &event, fx),
+                Notice::Backlog(to, backlog) => self.update_backlog(to.slot, to.serial, backlog),
+                Notice::Moved(to, end) => self.record_inflight_moved(to.slot, to.serial, end),
+                Notice::Fetched(number, contents) => self.handle_fetch_result(number, contents, fx),
                 Notice::Refusing(filter, refuses) => {
                     self.outbox.set_refusing(filter, refuses, self.rng.next())
                 }
                 Notice::FullBuffers(ids) => self.outbox.full_buffers = ids,
-                Notice::Expired(count) => self.dropped_many(None, count as usize, DropReason::Expired, fx),
-                Notice::Count(Counted::TakenOver) => self.stats.session_takeovered += 1,
-                Notice::Count(Counted::Discarded) => self.stats.session_discarded += 1,
-                Notice::Count(Counted::Terminated) => self.stats.session_terminated += 1,
-                Notice::Errand(errand) => self.take_errand(errand.0, errand.1, fx),
-                Notice::RenewWills => self.renew_wills(),
+                Notice::Expired(count) => self.record_drops(None, count as usize, DropReason::Expired, fx),
+                Notice::Count(CountedSessionEvent::TakenOver) => self.stats.session_takeovered += 1,
+                Notice::Count(CountedSessionEvent::Discarded) => self.stats.session_discarded += 1,
+                Notice::Count(CountedSessionEvent::Terminated) => self.stats.session_terminated += 1,
+                Notice::Errand(errand) => self.run_or_queue_errand(errand.0, errand.1, fx),
+                Notice::RenewWills => self.schedule_all_will_copies(),
                 Notice::WillPublished(id, stamp) => {
                     let is_copy = |slot: &u32| self.outbox.wills.stamps.get(slot) == Some(&stamp);
                     if let Some(slot) = self.clients.find(&id).filter(is_copy) {
@@ -111,38 +114,38 @@ impl Shard {
                     }
                 }
                 Notice::Offer { key, is_in_charge } => {
-                    self.take_work(&key, fx);
+                    self.request_group_messages(&key, fx);
                     if is_in_charge {
-                        self.end_orphaned_work(&key, fx);
+                        self.abandon_memberless_queue(&key, fx);
                     }
                 }
                 Notice::Unwanted(is_unwanted) => self.outbox.switch_back.is_wanted = is_unwanted,
                 Notice::Flush { index, shards } => {
                     let shard = self.subscriptions.destination.number();
-                    self.outbox.extension(&Extension::Flushed { index, shard, shards });
+                    self.outbox.push_extension(&Extension::Flushed { index, shard, shards });
                 }
-                Notice::Flushed(round, queued) => self.flushed(round, &queued, now, fx),
+                Notice::Flushed(round, queued) => self.finish_switch_back_flush(round, &queued, now, fx),
                 Notice::Ids(ids) => self.outbox.ids = ids,
             }
         }
-        self.feed_touched(fx);
+        self.feed_touched_mailboxes(fx);
         self.answer_pings(now, fx);
     }
 
-    fn change_mode(&mut self, mode: Mode, now: Now, fx: &mut impl Effects) {
-        match (self.outbox.is_ready(), mode == Mode::Ready) {
+    fn change_mode(&mut self, mode: ReplicaMode, now: Now, fx: &mut impl Effects) {
+        match (self.outbox.is_ready(), mode == ReplicaMode::Ready) {
             (true, false) => self.outbox.wills.outage = (now, None),
             (false, true) => self.outbox.wills.outage.1 = Some(now),
             _ => {}
         }
         (self.outbox.mode, self.outbox.disturbed_at) = (mode, now);
         if self.outbox.wills.started == Default::default() {
-            (self.outbox.wills.started, self.outbox.wills.outage.0) = (fx.stamp(), now);
+            (self.outbox.wills.started, self.outbox.wills.outage.0) = (fx.next_stamp(), now);
         }
     }
 
-    /// Publishes messages of [`Shard::rewrite_all`]. Returns the batch that brings some of them to the Raft log, if any.
-    /// `writes` gets the tickets of retained and delayed messages.
+    /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the number of the batch that takes some of them
+    /// to the Raft log, if any. Appends the tickets of retained and delayed messages to `writes`.
     pub fn publish_all(
         &mut self,
         messages: &[Message],
@@ -152,7 +155,7 @@ impl Shard {
         let staged = self.outbox.staged_count;
         for message in messages {
             let write = self.publish_rewritten(&message.view(), None, fx);
-            // Another shard may have taken the last place in the store.
+            // Another shard may have filled the store of delayed messages meanwhile.
             if write.is_none() && self.would_delay(message) {
                 self.recording.failure = Some(DropReason::Delayed);
             }
@@ -162,31 +165,31 @@ impl Shard {
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
     }
 
-    /// True if a message needs a place in the store of delayed messages.
+    /// True if a message would be put into the store of delayed messages.
     pub fn would_delay(&self, message: &Message) -> bool {
         let message = message.view();
         self.is_delayed(message.topic) && !crate::delayed::is_malformed(message.topic, message.created)
     }
 
-    /// True if a batch is on a quorum of disks.
-    pub fn is_logged(&self, batch: u64) -> bool {
+    /// True if a batch is committed, which means that it is on a quorum of disks.
+    pub fn is_batch_committed(&self, batch: u64) -> bool {
         self.outbox.is_confirmed(batch)
     }
 
-    /// True if a request that has waited for the Raft log since that time may wait on. `setting` is `session_quorum_wait`.
-    pub fn may_wait(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
+    /// True if a request that has waited for the Raft log from `since` may keep waiting. `setting` is `session_quorum_wait`.
+    pub fn may_wait_for_log(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
         now.since(since) < short_wait_ms(setting)
-            || (setting.is_none() && self.outbox.patience.extends(since, now))
+            || (setting.is_none() && self.outbox.patience.may_wait_longer(since, now))
     }
 
-    /// False while too much waits for the Raft log.
+    /// False while too many requests wait for the Raft log.
     pub fn log_has_capacity(&self) -> bool {
-        !self.outbox.is_crowded()
+        !self.outbox.needs_backpressure()
     }
 
     /// True if disk or memory is short, so that the replicated sessions refuse some messages.
-    pub fn is_log_short(&self) -> bool {
-        self.outbox.scarcity.is_any()
+    pub fn is_log_short_of_space(&self) -> bool {
+        self.outbox.scarcity.is_active()
     }
 
     /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
@@ -194,8 +197,8 @@ impl Shard {
         self.outbox.lacks_capacity_for(message.view().topic) && self.is_for_log(message, fx)
     }
 
-    /// True if these messages together are for more queues than the Raft log takes now.
-    pub fn are_too_heavy(&self, messages: &[Message], fx: &impl Effects) -> bool {
+    /// True if these messages together would go to more replicated queues than the Raft log accepts now.
+    pub fn exceed_fan_out_limit(&self, messages: &[Message], fx: &impl Effects) -> bool {
         let weight = |message: &Message| {
             Some(self.outbox.weight_of(message.view().topic))
                 .filter(|weight| *weight > 0 && self.is_for_log(message, fx))
@@ -208,7 +211,7 @@ impl Shard {
         if self.is_delayed(message.view().topic) {
             return self.refuses_delayed(None, &message.view());
         }
-        self.outbox.refusal(message.view().topic).is_some() && self.is_for_log(message, fx)
+        self.outbox.refusal_reason(message.view().topic).is_some() && self.is_for_log(message, fx)
     }
 
     /// True if the replicated sessions have to keep a message.
@@ -219,11 +222,15 @@ impl Shard {
     }
 
     /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.
-    pub fn log_waits(&self, now: Now) -> (u64, u64) {
+    pub fn log_wait_stats(&self, now: Now) -> (u64, u64) {
         let waits = self.outbox.waits.iter().filter(|wait| {
             !matches!(
                 wait.then,
-                Then::Release(_) | Then::ReleaseApplied(_) | Then::Read(_) | Then::Adopt | Then::Retained
+                AfterCommit::Release(_)
+                    | AfterCommit::ReleaseApplied(_)
+                    | AfterCommit::Read(_)
+                    | AfterCommit::Adopt
+                    | AfterCommit::Retained
             )
         });
         let serials: BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
@@ -231,32 +238,34 @@ impl Shard {
     }
 
     pub(super) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
-        if self.outbox.begins_sweep(now) {
+        if self.outbox.start_sweep_if_due(now) {
             let overdue = self.outbox.take_overdue(now);
-            // The first refusal may end the connection, and these waits are not in the outbox any more.
+            // These waits have left the outbox, and the first refusal may end the connection. So forget their QoS 2 ids
+            // first.
             for wait in &overdue {
                 self.clients
                     .get_mut(wait.slot)
                     .into_iter()
-                    .for_each(|client| forget_unlogged(client, [wait]));
+                    .for_each(|client| forget_uncommitted_qos2(client, [wait]));
             }
             for wait in overdue {
                 self.refuse_overdue(wait, now, fx);
             }
             self.answer_pings(now, fx);
             self.let_pings_pass(now, fx);
-            self.send_wills(now, fx);
-            self.adopt_some(now, fx);
+            self.send_will_copies(now, fx);
+            self.start_next_adoptions(now, fx);
         }
     }
 }
 
-/// Requests, and the end of their waits.
+/// Requests to the Raft log, and the handling of their commit or timeout.
 impl Shard {
-    /// A PINGREQ waits behind earlier answers for half of the keep-alive. A client that gets no PINGRESP would end its connection.
+    /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would
+    /// disconnect.
     fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
         for wait in self.outbox.waits.iter().filter(|wait| now.since(wait.since) >= 500) {
-            if let Some(conn) = self.clients.still_connected(wait.slot, wait.serial)
+            if let Some(conn) = self.clients.conn_with_serial(wait.slot, wait.serial)
                 && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
             {
                 fx.let_pings_pass(conn);
@@ -264,22 +273,28 @@ impl Shard {
         }
     }
 
-    /// Does `then` when all requests so far are on a quorum of disks.
-    pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: Then, now: Now) {
+    /// Runs `then` when all Raft requests so far are on a quorum of disks.
+    pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: AfterCommit, now: Now) {
         let setting = self.clients[slot].zone.session_quorum_wait;
-        // These hold up a client id or a connection, and no client is refused at their end.
-        let is_hold =
-            matches!(then, Then::Release(_) | Then::ReleaseApplied(_) | Then::Read(_) | Then::Adopt);
+        // These waits only block a client id or a connection. Their timeout refuses no client.
+        let is_hold = matches!(
+            then,
+            AfterCommit::Release(_)
+                | AfterCommit::ReleaseApplied(_)
+                | AfterCommit::Read(_)
+                | AfterCommit::Adopt
+        );
         let is_patient = setting.is_none() && !is_hold;
         let (batch, until) = (self.outbox.next_batch(), now.plus(short_wait_ms(setting)));
-        self.outbox.wait(Wait { batch, slot, serial, since: now, until, is_patient, then });
+        self.outbox.push_wait(CommitWait { batch, slot, serial, since: now, until, is_patient, then });
     }
 
-    /// The same for an answer to a connected client. Back-pressure: the client is not read while too much waits.
-    pub(super) fn answer_after_log(&mut self, slot: u32, then: Then, now: Now, fx: &mut impl Effects) {
+    /// Delays an answer to a client until the Raft log has committed. Back-pressure: the client is not read while too much
+    /// waits.
+    pub(super) fn answer_after_log(&mut self, slot: u32, then: AfterCommit, now: Now, fx: &mut impl Effects) {
         self.wait_for_log(slot, self.clients[slot].serial, then, now);
         if let State::Connected { conn, session } = &self.clients[slot].state
-            && (self.outbox.is_crowded()
+            && (self.outbox.needs_backpressure()
                 || session.has_many_pending_acks()
                 || self.outbox.is_slowed(self.clients[slot].serial))
         {
@@ -287,8 +302,8 @@ impl Shard {
         }
     }
 
-    /// Lets the answer to a PUBLISH wait if the Raft log has to know of it, and returns true then. `staged`: the count of the outbox
-    /// before the message was dispatched.
+    /// Delays the acknowledgement of a PUBLISH if the Raft log has to commit it first, and then returns true. `staged` is
+    /// the `staged_count` of the outbox before the message was dispatched.
     #[inline(never)]
     #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
     pub(super) fn log_publish(
@@ -304,7 +319,7 @@ impl Shard {
         let (client, is_staged) = (&mut self.clients[slot], self.outbox.staged_count != staged);
         let by = match (ack.qos2_packet_id(), self.outbox.attachment(slot)) {
             (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
-            _ if is_staged => publisher(client),
+            _ if is_staged => publisher_for_log(client),
             _ => return false,
         };
         let State::Connected { conn, session } = &mut client.state else { return false };
@@ -314,11 +329,13 @@ impl Shard {
         }
         let weight = self.outbox.weight_of_staged();
         let refusal = self.outbox.refusal_of_staged();
-        let refusal = refusal
-            .filter(|_| !self.outbox.admits_weight(weight) || !spares(session, self.outbox.attachment(slot)));
+        let refusal = refusal.filter(|_| {
+            !self.outbox.admits_weight(weight)
+                || !use_shortage_allowance(session, self.outbox.attachment(slot))
+        });
         if refusal.is_some() || !self.outbox.publish(by) {
-            self.outbox.unstage();
-            self.dropped_many(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
+            self.outbox.discard_staged();
+            self.record_drops(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
             self.refuse_publish(slot, conn, ack, fx);
             return true;
         }
@@ -327,21 +344,22 @@ impl Shard {
             && let Some(last) = self.outbox.attachment(slot).map(|own| own.last_published)
             && last.id == id
         {
-            self.outbox.lazy_extension(&Extension::Fingerprint(handle, last));
+            self.outbox.push_lazy_extension(&Extension::Fingerprint(handle, last));
         }
         self.outbox.slow_down(client.serial, weight);
-        let ticket = self.tickets.hold(ticket);
+        let ticket = self.tickets.add_hold(ticket);
         self.await_ticket(slot, conn, ack, reason, ticket, fx);
-        self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
+        self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
         true
     }
 
-    /// Takes the fingerprint of a QoS 2 message. Returns true if the Raft log has the message already, under a doubtful identifier.
+    /// Fingerprints a QoS 2 message. If it repeats an in-doubt message that the Raft log already has, answers it and returns
+    /// true.
     #[inline(never)]
-    pub(super) fn answers_repetition(
+    pub(super) fn answer_if_qos2_duplicate(
         &mut self,
         slot: u32,
-        published: &Published<'_>,
+        published: &AcceptedPublish<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
@@ -352,11 +370,12 @@ impl Shard {
         if own.doubtful.iter().any(|old| old.id == id) {
             own.doubtful = own.doubtful.iter().filter(|old| old.id != id).copied().collect();
         }
-        // The request has no message, and ends the doubt.
+        // Log only the packet identifier, without the message. The identifier is then no longer in doubt.
         is_repeated && self.log_publish(slot, ack, Reason::Success, None, staged, now, fx)
     }
 
-    /// Requests all messages of a burst with QoS 1, and lets their answers wait. `ack` and `first` are those of the first message.
+    /// Sends a burst of QoS 1 messages to the Raft log, and delays their PUBACKs. `ack` and `first` belong to the first
+    /// message.
     #[inline(never)]
     pub(super) fn log_burst(
         &mut self,
@@ -368,29 +387,35 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        let by = publisher(client);
+        let by = publisher_for_log(client);
         let State::Connected { conn, session } = &mut client.state else { return };
-        let (conn, ack) = (*conn, session.defer_burst(ack, burst));
-        let (publication, head) = (self.publications.last(), &mut self.buffers.frame);
-        frame::begin(
+        let (conn, ack) = (*conn, session.defer_burst_acks(ack, burst));
+        let (publication, head) = (self.publications.last_id(), &mut self.buffers.frame);
+        frame::write_header(
             head,
-            Head { publication, reach: Reach::Everyone, retained: None, is_burst: false, is_ordered: false },
+            FrameHeader {
+                publication,
+                reach: FrameRecipients::Everyone,
+                retained: None,
+                is_burst: false,
+                is_ordered: false,
+            },
         );
         first.encode_head(head);
         if !self.outbox.publish_all(by, head, burst.payloads()) {
-            self.dropped_many(Some(slot), ack.messages(), DropReason::NoCapacity, fx);
+            self.record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let weight = self.outbox.weight_of(first.topic);
-        self.outbox.add_weight(weight * ack.messages() as u64);
+        self.outbox.add_weight(weight * ack.message_count() as u64);
         self.outbox.slow_down(client.serial, weight);
-        let ticket = self.tickets.hold(None);
+        let ticket = self.tickets.add_hold(None);
         self.await_ticket(slot, conn, ack, Reason::Success, ticket, fx);
-        self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
+        self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
     }
 
-    /// Takes an acknowledgement of a client with a replicated session; with a PUBACK, also those at the start of `rest`. Returns their
-    /// length.
+    /// Handles an acknowledgement from a client with a replicated session. After a PUBACK, also handles the PUBACKs at the
+    /// start of `rest`, and returns their length in bytes.
     #[inline(never)]
     pub(super) fn log_acks(
         &mut self,
@@ -403,43 +428,43 @@ impl Shard {
         self.log_ack(slot, ack, now, fx);
         let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
         let mut used = 0;
-        while let Some(next) = Ack::plain(&rest[used..]).filter(is_puback) {
+        while let Some(next) = Ack::decode_plain(&rest[used..]).filter(is_puback) {
             used += Ack::PLAIN_BYTES;
             self.stats.packets_received += 1;
             self.clients[slot].info.counts.packets_in += 1;
-            self.take_ack(slot, &next, now, fx);
+            self.apply_replicated_ack(slot, &next, now, fx);
         }
         used
     }
 
-    /// PUBREL and PUBCOMP let the client use a packet identifier again, so they leave only when no node can take it for the old
-    /// message.
+    /// PUBREL and PUBCOMP let the client reuse a packet identifier. So they are sent only after the commit, when no node can
+    /// confuse a new message with the old one.
     fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
         let (kind, id) = (ack.kind, ack.packet_id);
         let change = match kind {
             AckKind::Pubrec if !ack.reason.is_error() => {
-                self.forget_received(slot, id);
-                Change::Received(id)
+                self.cancel_resend_on_pubrec(slot, id);
+                SessionUpdate::Received(id)
             }
-            AckKind::Pubrel => Change::Released(id),
-            _ => return self.take_ack(slot, ack, now, fx),
+            AckKind::Pubrel => SessionUpdate::Released(id),
+            _ => return self.apply_replicated_ack(slot, ack, now, fx),
         };
-        self.outbox.change(slot, change);
-        self.answer_after_log(slot, Then::Ack { kind, id }, now, fx);
+        self.outbox.push_session_change(slot, change);
+        self.answer_after_log(slot, AfterCommit::Ack { kind, id }, now, fx);
     }
 
-    fn take_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+    fn apply_replicated_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let State::Connected { conn, session } = &mut client.state else { return };
         let request = session.receive_ack(ack, now, fx.out(*conn));
         if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {
-            client.info.counts.released();
+            client.info.counts.count_pubrel_or_pubcomp();
         }
         if matches!(request, Some(Request::Acked)) {
             self.stats.messages_acked += 1;
-            self.outbox.change(slot, Change::Taken(ack.packet_id));
+            self.outbox.push_session_change(slot, SessionUpdate::Taken(ack.packet_id));
             if !client.mailbox.is_unused() {
-                self.pump(slot, fx);
+                self.send_queued(slot, fx);
             }
         }
     }
@@ -450,163 +475,203 @@ impl Shard {
             && let Some(own) =
                 self.subscriptions.key(group, filter).and_then(|key| self.clients[slot].subscription(key))
         {
-            self.outbox.change(slot, Change::Subscribe(self.subscription_for_log(slot, own)));
+            self.outbox
+                .push_session_change(slot, SessionUpdate::Subscribe(self.subscription_for_log(slot, own)));
         }
     }
 
     pub(super) fn subscription_for_log(&self, slot: u32, own: Subscription) -> request::Subscription {
         request::Subscription {
-            filter: self.subscriptions.text(own).into(),
+            filter: self.subscriptions.filter_text(own).into(),
             options: own.options().pack(),
             is_exclusive: own.group().is_none() && self.subscriptions.is_exclusive(slot, own.filter),
         }
     }
 
-    fn confirm(&mut self, wait: Wait, now: Now, fx: &mut impl Effects) {
-        let Wait { slot, serial, .. } = wait;
-        let conn = self.clients.still_connected(slot, serial);
+    fn finish_committed_wait(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
+        let CommitWait { slot, serial, .. } = wait;
+        let conn = self.clients.conn_with_serial(slot, serial);
         match (wait.then, conn) {
-            (then @ (Then::Suback { .. } | Then::Adopt | Then::ReleaseApplied(_) | Then::Read(_)), _) => {
-                return self.outbox.unrouted.push_back(Wait { then, ..wait });
+            (
+                then @ (AfterCommit::Suback { .. }
+                | AfterCommit::Adopt
+                | AfterCommit::ReleaseApplied(_)
+                | AfterCommit::Read(_)),
+                _,
+            ) => {
+                return self.outbox.unrouted.push_back(CommitWait { then, ..wait });
             }
-            (Then::Release(id), _) => self.release_claim(&id, serial, fx),
-            (Then::Attach, _) if self.outbox.unopened.contains_key(&serial) => {}
-            (Then::Attach, _) if !self.has_log() => {
-                self.log_answered(slot, serial, Answer::NoSession, now, fx)
+            (AfterCommit::Release(id), _) => self.release_claim(&id, serial, fx),
+            (AfterCommit::Attach, _) if self.outbox.unopened.contains_key(&serial) => {}
+            (AfterCommit::Attach, _) if !self.has_raft_log() => {
+                self.on_attach_answer(slot, serial, AttachAnswer::NoSession, now, fx)
             }
-            (Then::Attach, _) => {
-                // A snapshot has skipped the answer. After a reset, a second attach would publish the will of the first one.
-                match self.attaching(slot, serial).map(|attaching| attaching.since) {
-                    Some(since) if self.is_still_newest(slot, since, None, now) => {
-                        self.log_answered(slot, serial, Answer::AskAgain { rival_at: None }, now, fx)
-                    }
+            (AfterCommit::Attach, _) => {
+                // A Raft snapshot has skipped the answer. After a reset, a second attach would publish the will of the first
+                // attach.
+                match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
+                    Some(since) if self.is_still_newest(slot, since, None, now) => self.on_attach_answer(
+                        slot,
+                        serial,
+                        AttachAnswer::AskAgain { rival_at: None },
+                        now,
+                        fx,
+                    ),
                     Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
                     None => {}
                 }
             }
-            (Then::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
-            (Then::Ack { kind, id }, Some(_)) => {
-                self.take_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
+            (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
+            (AfterCommit::Ack { kind, id }, Some(_)) => {
+                self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
             }
-            (Then::Unsuback { id, codes }, _) => {
+            (AfterCommit::Unsuback { id, codes }, _) => {
                 self.pending.remove_suback(serial);
                 if let Some(conn) = conn {
                     self.answer_unsubscribe(slot, conn, id, &codes, fx);
-                    self.pump(slot, fx);
+                    self.send_queued(slot, fx);
                 }
             }
-            (Then::Retained, _) => self.confirm_retained(slot, serial, fx),
+            (AfterCommit::Retained, _) => self.confirm_retained(slot, serial, fx),
             (_, None) => {}
         }
         if let Some(conn) = conn {
-            self.read_on(slot, conn, now, fx);
+            self.resume_after_ack(slot, conn, now, fx);
         }
     }
 
     fn confirm_retained(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
-        if self.clients.still_connected(slot, serial).is_some()
+        if self.clients.conn_with_serial(slot, serial).is_some()
             && let Some(attachment) = self.outbox.attachment(slot)
         {
             attachment.awaits_retained = false;
-            self.pump(slot, fx);
+            self.send_queued(slot, fx);
         }
     }
 
-    fn routed(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
+    fn finish_routed_wait(
+        &mut self,
+        CommitWait { slot, serial, then, .. }: CommitWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         match then {
-            Then::Suback { id, codes } => {
-                self.when_routes_in(
-                    Extent::Cluster,
-                    Pending::Subscribe { slot, serial, packet_id: id, codes },
+            AfterCommit::Suback { id, codes } => {
+                self.after_routes_synced(
+                    RouteSyncScope::Cluster,
+                    PendingAction::Subscribe { slot, serial, packet_id: id, codes },
                     now,
                     fx,
                 );
             }
-            Then::ReleaseApplied(id) => self.release_claim(&id, serial, fx),
-            Then::Read(serial) => self.read_again(slot, serial, now, fx),
-            _ => self.when_routes_in(Extent::Delivered, Pending::Adopt { slot, serial }, now, fx),
+            AfterCommit::ReleaseApplied(id) => self.release_claim(&id, serial, fx),
+            AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, now, fx),
+            _ => self.after_routes_synced(
+                RouteSyncScope::Delivered,
+                PendingAction::Adopt { slot, serial },
+                now,
+                fx,
+            ),
         }
     }
 
-    /// No quorum has confirmed a request in time. It may still do so if the leader has got it.
-    fn refuse_overdue(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
+    /// Fails a request that no quorum has confirmed in time. The request may still be committed if the leader has got it.
+    fn refuse_overdue(
+        &mut self,
+        CommitWait { slot, serial, then, .. }: CommitWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         match &then {
-            Then::Release(id) | Then::ReleaseApplied(id) => return self.release_claim(id, serial, fx),
-            Then::Read(serial) => return self.read_again(slot, *serial, now, fx),
-            Then::Adopt => return self.give_up_adopting(slot, serial, now, fx),
-            Then::Attach if self.attaching(slot, serial).is_some() => {
+            AfterCommit::Release(id) | AfterCommit::ReleaseApplied(id) => {
+                return self.release_claim(id, serial, fx);
+            }
+            AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, now, fx),
+            AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
+            AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
             }
-            Then::Suback { .. } | Then::Unsuback { .. } => self.pending.remove_suback(serial),
-            Then::Retained => return self.confirm_retained(slot, serial, fx),
+            AfterCommit::Suback { .. } | AfterCommit::Unsuback { .. } => self.pending.remove_suback(serial),
+            AfterCommit::Retained => return self.confirm_retained(slot, serial, fx),
             _ => {}
         }
-        if let Then::Publish { ack, ticket } = then {
+        if let AfterCommit::Publish { ack, ticket } = then {
             self.tickets.cancel(ticket);
             let client = self.clients.get(slot).filter(|client| client.serial == serial);
-            self.dropped_many(client.map(|_| slot), ack.messages(), DropReason::NoQuorum, fx);
+            self.record_drops(client.map(|_| slot), ack.message_count(), DropReason::NoQuorum, fx);
         } else {
             self.stats.durable_refused += 1;
         }
-        let Some(conn) = self.clients.still_connected(slot, serial) else { return };
+        let Some(conn) = self.clients.conn_with_serial(slot, serial) else { return };
         let client = &mut self.clients[slot];
-        client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.forget());
+        client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.clear());
         match then {
             // A QoS 2 message of a replicated session comes exactly once only if the client repeats it with its packet identifier.
-            Then::Publish { ack, .. }
+            AfterCommit::Publish { ack, .. }
                 if client.info.version.is_v5()
                     && !(client.is_replicated && ack.qos2_packet_id().is_some()) =>
             {
                 self.refuse_publish(slot, conn, ack, fx);
-                self.read_on(slot, conn, now, fx);
+                self.resume_after_ack(slot, conn, now, fx);
             }
-            _ => self.dismiss(slot, Reason::QuotaExceeded, Cause::NoQuorum, now, fx),
+            _ => self.disconnect_with_reason(
+                slot,
+                Reason::QuotaExceeded,
+                ConnectionEndCause::NoQuorum,
+                now,
+                fx,
+            ),
         }
     }
 }
 
-/// A session in memory must not confirm a QoS 2 message to its next connection that the Raft log may never get.
-pub(super) fn forget_unlogged<'a>(client: &mut Client, waits: impl IntoIterator<Item = &'a Wait>) {
+/// Forgets the ids of uncommitted QoS 2 messages, so that a session in memory does not confirm them to its next connection.
+pub(super) fn forget_uncommitted_qos2<'a>(
+    client: &mut Client,
+    waits: impl IntoIterator<Item = &'a CommitWait>,
+) {
     let is_kept = client.is_kept_here();
     let State::Connected { session, .. } = &mut client.state else { return };
-    if is_kept && session.has_pending_acks() && session.awaiting_rel() > 0 {
+    if is_kept && session.has_pending_acks() && session.awaiting_rel_count() > 0 {
         for wait in waits.into_iter().filter(|wait| wait.serial == client.serial) {
-            if let Then::Publish { ack, .. } = wait.then {
+            if let AfterCommit::Publish { ack, .. } = wait.then {
                 session.forget_publish(ack);
             }
         }
     }
 }
 
-/// Before 5.0 a refusal ends the connection, and the client repeats its message first thing. A consumer that also publishes would
-/// never get to empty its queue. So it may publish a few messages while it has some to acknowledge.
-fn spares(session: &Session, attachment: Option<&mut Attachment>) -> bool {
+/// True if a consumer may publish a few messages in spite of a shortage, because it has some to acknowledge. Before MQTT 5.0
+/// a refusal ends the connection and the client repeats its PUBLISH first, so it would never empty its queue.
+fn use_shortage_allowance(session: &Session, attachment: Option<&mut Attachment>) -> bool {
     let is_consuming =
-        |own: &Attachment| !session.version().is_v5() && (session.inflight() > 0 || own.feed.is_some());
+        |own: &Attachment| !session.version().is_v5() && (session.inflight_count() > 0 || own.feed.is_some());
     attachment.filter(|own| is_consuming(own) && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
 }
 
-/// The publisher of a client's message, unless its replicated session notes the packet identifier.
-fn publisher(client: &Client) -> Publisher {
-    // Such a connection outlives a refusal. Its client may miss that and repeat the message, which later ones must not overtake.
+/// Identifies the publisher to the Raft log, for a message whose packet identifier no replicated session records.
+fn publisher_for_log(client: &Client) -> Publisher {
+    // A persistent MQTT 5.0 connection outlives a refusal. Its client may miss that and repeat the message, which later ones
+    // must not overtake.
     let outlives = client.expiry > 0 && client.info.version.is_v5();
     if outlives { Publisher::Any } else { Publisher::Connection(client.serial) }
 }
 
-/// Messages out of the Raft log.
+/// Delivery of messages from the Raft log.
 impl Shard {
-    /// Gives connections the messages that they have missed, and ends those that do not hold their session any more.
-    fn resync(&mut self, held: Vec<Held>, now: Now, fx: &mut impl Effects) {
-        while self.open_next(now, fx) {}
+    /// Gives connections the messages that they have missed, and ends the connections that have lost their replicated
+    /// session.
+    fn resync_with_replica(&mut self, held: Vec<ResyncedSession>, now: Now, fx: &mut impl Effects) {
+        while self.open_next_session(now, fx) {}
         let mut kept = BTreeSet::new();
-        for Held { address: Address { slot, serial, .. }, handle, expiry, items } in held {
+        for ResyncedSession { address: ConnAddress { slot, serial, .. }, handle, expiry, items } in held {
             let Some(own) = self.outbox.attachment(slot).filter(|own| own.handle == handle) else {
-                // The connection has not heard of its session, or has given it back.
-                let detach = Change::Detach { sent: u64::MAX, expiry, will: None };
-                self.outbox.request(&request::Request::Session(handle, detach));
-                // Without its will, that attachment can be replaced by a second one.
-                if self.attaching(slot, serial).is_some_and(|attaching| attaching.waiting.is_some()) {
-                    self.attach(slot, now, fx);
+                // The connection does not know that it is attached to this session, or has already detached.
+                let detach = SessionUpdate::Detach { sent: u64::MAX, expiry, will: None };
+                self.outbox.push_request(&request::Request::Session(handle, detach));
+                // The detach has removed the will, so a second attach can safely replace the first one.
+                if self.attaching_state(slot, serial).is_some_and(|attaching| attaching.waiting.is_some()) {
+                    self.send_attach_request(slot, now, fx);
                 }
                 continue;
             };
@@ -615,17 +680,17 @@ impl Shard {
             for item in items.into_iter().filter(|item| item.position >= received) {
                 match &self.clients[slot].state {
                     State::Connected { session, .. }
-                        if session.unacknowledged(packet_id(item.position)).is_some() =>
+                        if session.inflight_entry(packet_id(item.position)).is_some() =>
                     {
-                        self.note_moved(slot, serial, item.position + 1)
+                        self.record_inflight_moved(slot, serial, item.position + 1)
                     }
-                    _ => self.deliver_logged(slot, serial, item.into(), fx),
+                    _ => self.deliver_from_raft_log(slot, serial, item.into(), fx),
                 }
             }
         }
         for slot in self.clients.slots() {
             if self.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
-                self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
+                self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::NoQuorum, now, fx);
             }
         }
     }

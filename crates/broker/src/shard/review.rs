@@ -1,34 +1,35 @@
-//! Messages that wait for a review, see [`Effects::review`]. A delayed message is reviewed when it is due.
+//! Messages that wait for a review by an external process, see [`Effects::review`]. A delayed message is reviewed when it is
+//! due.
 
 use mqtt::session::AckTicket;
 use mqtt::topic::valid_name;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::Shard;
-use super::dispatch::Marks;
+use super::dispatch::DispatchMetadata;
 use super::dispatch::Recipients;
 use crate::client::{ConnId, State};
 use crate::drops::DropReason;
-use crate::effects::{Effects, Passing};
+use crate::effects::{AllowedPackets, Effects};
 use crate::event::{EventKind, Profile};
 use crate::profile::OwnedProfile;
-use crate::review::{Postponed, PostponedPacket, Revision};
+use crate::review::{PostponedMessage, PostponedPacket, ReviewResult};
 use crate::targets::RouteCache;
-use crate::will::End;
+use crate::will::ConnectionEnd;
 
-/// Payload and properties of this size fit into a packet with any topic.
+/// Maximum size of payload plus properties that fits into a packet with any topic.
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;
 
 impl Shard {
     /// False if no observer can want to review a message.
     pub fn is_reviewable(&self, message: &MessageRef<'_>) -> bool {
-        self.wants(EventKind::Publishing) && !self.is_delayed(message.topic)
+        self.wants_event(EventKind::Publishing) && !self.is_delayed(message.topic)
     }
 
-    /// Returns whether the message of a PUBLISH has gone into review.
+    /// Returns true if the message of a PUBLISH now waits for a review by an external process.
     #[cold]
     #[inline(never)]
-    pub(super) fn postpone_publish(
+    pub(super) fn submit_publish_for_review(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -38,7 +39,7 @@ impl Shard {
     ) -> bool {
         let client = &self.clients[slot];
         let packet = PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
-        let is_postponed = self.postpone(Profile(client), Some(packet), None, message, fx);
+        let is_postponed = self.submit_for_review(Profile(client), Some(packet), None, message, fx);
         if is_postponed && let State::Connected { session, .. } = &mut self.clients[slot].state {
             // The session may be stored or move meanwhile. A repetition of this packet must then count as a new message.
             session.forget_publish(ack);
@@ -46,42 +47,52 @@ impl Shard {
         is_postponed
     }
 
-    pub(super) fn postpone(
+    pub(super) fn submit_for_review(
         &self,
         client: Profile<'_>,
         packet: Option<PostponedPacket>,
-        end: Option<End>,
+        end: Option<ConnectionEnd>,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        let postponed =
-            || Postponed { message: message.to_message(), client: OwnedProfile::of(client.0), packet, end };
+        let postponed = || PostponedMessage {
+            message: message.to_message(),
+            client: OwnedProfile::from_client(client.0),
+            packet,
+            end,
+        };
         self.is_reviewable(message) && fx.review(client, message, postponed)
     }
 
-    /// Reports a message that cannot wait for a review.
+    /// Reports a message that is published without its external review, because it cannot wait.
     pub(super) fn skip_review(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
         if self.is_reviewable(message) {
-            fx.review_skipped(self.source.client_of(message), message);
+            fx.review_skipped(self.source.will_client_of(message), message);
         }
     }
 
-    /// The connection that still waits for a review.
-    pub fn waiting_for(&self, postponed: &Postponed) -> Option<ConnId> {
-        postponed.packet.and_then(|packet| self.clients.still_connected(packet.slot, packet.serial))
+    /// Returns the connection that published a message under review, if it is still connected.
+    pub fn connection_awaiting_review(&self, postponed: &PostponedMessage) -> Option<ConnId> {
+        postponed.packet.and_then(|packet| self.clients.conn_with_serial(packet.slot, packet.serial))
     }
 
-    /// Goes on with a message after its review. The driver has ended the pause of its connection.
-    pub fn reviewed(&mut self, postponed: Postponed, revision: Revision, now: Now, fx: &mut impl Effects) {
+    /// Continues with a message after its external review. The driver has already resumed the connection.
+    pub fn resume_after_review(
+        &mut self,
+        postponed: PostponedMessage,
+        revision: ReviewResult,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         match postponed.packet {
-            Some(packet) if self.waiting_for(&postponed).is_some() => {
+            Some(packet) if self.connection_awaiting_review(&postponed).is_some() => {
                 self.resume_publish(packet, postponed.message, revision, now, fx)
             }
-            // The client sends it again, and it must not be published twice. [MQTT-4.4.0-1]
+            // The client will send this QoS 2 message again, and it must not be published twice. [MQTT-4.4.0-1]
             Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
             _ => {
                 self.source.will_of = Some(postponed.client);
-                if let Ok(message) = self.revise(None, postponed.message, revision, fx) {
+                if let Ok(message) = self.apply_revision(None, postponed.message, revision, fx) {
                     self.publish_rewritten(&message.view(), postponed.end, fx);
                 }
                 self.source.will_of = None;
@@ -89,18 +100,18 @@ impl Shard {
         }
     }
 
-    /// Returns a message after its review, or counts it as dropped. The driver passes no client.
-    pub fn revise(
+    /// Applies the result of a review: returns the message, or counts it as dropped. The driver passes `None` as `client`.
+    pub fn apply_revision(
         &mut self,
         client: Option<u32>,
         message: Message,
-        revision: Revision,
+        revision: ReviewResult,
         fx: &mut impl Effects,
     ) -> Result<Message, DropReason> {
         let reason = match revision {
-            Revision::Keep => return Ok(message),
-            Revision::Drop => DropReason::Intercepted,
-            Revision::Change { topic, payload, qos } => {
+            ReviewResult::Keep => return Ok(message),
+            ReviewResult::Drop => DropReason::Intercepted,
+            ReviewResult::Change { topic, payload, qos } => {
                 let fits = topic.len() <= usize::from(u16::MAX)
                     && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
                 match u8::try_from(qos).ok().and_then(QoS::from_bits) {
@@ -112,7 +123,7 @@ impl Shard {
                 }
             }
         };
-        self.dropped(client, &message.view(), reason, fx);
+        self.record_drop(client, &message.view(), reason, fx);
         Err(reason)
     }
 
@@ -120,7 +131,7 @@ impl Shard {
         &mut self,
         packet: PostponedPacket,
         original: Message,
-        revision: Revision,
+        revision: ReviewResult,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -129,15 +140,15 @@ impl Shard {
         let State::Connected { session, .. } = &mut client.state else { return };
         session.resume_publish(ack, now);
         if session.has_pending_acks() {
-            fx.hold_back(conn, Passing::Messages);
+            fx.hold_back_input(conn, AllowedPackets::Messages);
         }
         if client.is_stored && qos == QoS::ExactlyOnce {
-            self.clients.note_stored_change(slot, true);
+            self.clients.mark_stored_session_changed(slot, true);
         }
         (self.source.is_dup, self.source.qos) = (is_dup, qos);
-        match self.revise(Some(slot), original, revision, fx).as_ref().map(Message::view) {
+        match self.apply_revision(Some(slot), original, revision, fx).as_ref().map(Message::view) {
             Ok(message) if self.is_delayed(message.topic) => {
-                self.publish_later(slot, conn, ack, &message, now, fx)
+                self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
             Ok(message) => self.publish_revised(packet, qos, &message, now, fx),
             Err(DropReason::Intercepted) => {
@@ -148,11 +159,12 @@ impl Shard {
             }
             Err(_) => self.answer_publish(slot, conn, ack, Reason::ImplementationSpecific, None, fx),
         }
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
         self.end_if_closing(slot, conn, now, fx);
     }
 
-    /// Publishes a message, and answers its packet, which may have another `qos`.
+    /// Publishes a reviewed message, and answers its PUBLISH. `qos` is that of the packet, and may differ from that of the
+    /// message.
     fn publish_revised(
         &mut self,
         packet: PostponedPacket,
@@ -164,22 +176,28 @@ impl Shard {
         let PostponedPacket { slot, ack, .. } = packet;
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
-        let mut cache = self.take_cache();
+        let mut cache = self.take_encode_cache();
         let (ticket, retained) =
             if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
         let staged = self.outbox.staged_count;
-        let recipients =
-            self.dispatch(message, &mut cache, Some(slot), Marks { retained, is_will: false }, routes, fx);
+        let recipients = self.dispatch(
+            message,
+            &mut cache,
+            Some(slot),
+            DispatchMetadata { retained, is_will: false },
+            routes,
+            fx,
+        );
         if qos > QoS::AtMostOnce {
-            self.answer_observed(slot, ack, &recipients, ticket, staged, now, fx);
+            self.answer_observed_publish(slot, ack, &recipients, ticket, staged, now, fx);
         }
         if recipients.include_publisher {
             self.deliver_to_publisher(slot, routes, message, &mut cache, fx);
         }
         if routes.trail.has_ended {
-            self.end_trail(slot, &mut routes.trail, now, fx);
+            self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
-        self.targets.keep_many(&mut routes.targets);
+        self.targets.cache_if_large(&mut routes.targets);
         self.buffers.encode_cache = Some(cache);
         self.clients[slot].publisher = publisher;
     }

@@ -13,7 +13,7 @@ const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 
 impl Shard {
     pub(super) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
-        if !self.wants(EventKind::Publishing) {
+        if !self.wants_event(EventKind::Publishing) {
             return Ok(None);
         }
         match fx.rewrite(Rewritable::Topic(topic), by)? {
@@ -22,14 +22,15 @@ impl Shard {
         }
     }
 
-    /// A copy of a message with its new topic. A message of the node itself has no client.
+    /// Returns a copy of a message with its rewritten topic, if that changes. `client` is `None` for a message of the node
+    /// itself.
     pub(super) fn rewritten_message(
         &self,
         client: Option<Profile<'_>>,
         message: &MessageRef<'_>,
         fx: &impl Effects,
     ) -> Rewritten<Message> {
-        // The other cluster has applied its own rules.
+        // A linked cluster has already applied its own rewrite rules to this message.
         if message.publisher == crate::linked::PUBLISHER {
             return Ok(None);
         }
@@ -39,7 +40,7 @@ impl Shard {
         Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))
     }
 
-    /// Gives messages of the node their final topics. A message whose topic becomes invalid is dropped.
+    /// Rewrites the topics of messages that the node itself publishes. A message whose topic becomes invalid is dropped.
     pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
         messages.retain_mut(|message| match self.rewritten_message(None, &message.view(), fx) {
             Ok(None) => true,
@@ -48,7 +49,7 @@ impl Shard {
                 true
             }
             Err(InvalidRewrite) => {
-                self.dropped(None, &message.view(), DropReason::InvalidTopic, fx);
+                self.record_drop(None, &message.view(), DropReason::InvalidTopic, fx);
                 false
             }
         });
@@ -56,14 +57,15 @@ impl Shard {
 
     /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.
     pub(super) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
-        if !self.wants(EventKind::Subscribing) {
+        if !self.wants_event(EventKind::Subscribing) {
             return Ok(None);
         }
         let Some(old) = ParsedFilter::parse(text, None) else { return Ok(None) };
         let by = Profile(&self.clients[slot]).into();
         let Some(filter) = fx.rewrite(Rewritable::Filter(old.filter()), by)? else { return Ok(None) };
         let new = [text.strip_suffix(old.filter()).unwrap_or_default(), &filter].concat();
-        // The zone has only allowed the kind of subscription that the client has asked for.
+        // A rewrite must not change the kind of subscription (plain, shared, exclusive): the zone has allowed only the
+        // requested kind.
         let is_same_kind = ParsedFilter::parse(&new, None).is_some_and(|parsed| parsed.filter() == filter);
         if is_same_kind && new.len() <= TEXT_BYTES_MAX { Ok(Some(new)) } else { Err(InvalidRewrite) }
     }

@@ -1,21 +1,21 @@
-//! A session as a value that can move: taken on its old node, restored on the new one.
+//! Session snapshots for a handoff: taken on the old node, and restored on the new node.
 
 use mqtt::Epoch;
 use mqtt::Now;
-use mqtt::session::Inflight;
+use mqtt::session::InflightState;
 use mqtt::topic::ParsedFilter;
 
 use super::Shard;
-use crate::client::{Disconnected, State};
+use crate::client::{DisconnectedSession, State};
 use crate::effects::Effects;
 use crate::migration::MovingSession;
-use crate::routes::shared;
+use crate::routes::split_shared_filter;
 use crate::subscription::Options;
 use crate::will::Will;
 
 impl Shard {
-    /// The session of a client that is not connected.
-    pub(super) fn snapshot(&self, slot: u32, now: Epoch) -> MovingSession {
+    /// Returns a snapshot of the session of a disconnected client.
+    pub(super) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
         let client = &self.clients[slot];
         let allowed_will = client.will.as_ref().filter(|will| will.is_allowed() != Some(false));
         let mut session = MovingSession {
@@ -24,8 +24,8 @@ impl Shard {
             messages: self.dedup.in_doubt(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
             will: allowed_will.map(|will| (will.message.clone(), will.delay)),
             replays: client.mailbox.replays().cloned().collect(),
-            marks: self.publications.all(now.0 / 1000),
-            received: self.dedup.received(slot),
+            marks: self.publications.recent_marks(now.0 / 1000),
+            received: self.dedup.received_publications(slot),
             discards_older: client.info.discards_older,
             ..MovingSession::default()
         };
@@ -35,7 +35,7 @@ impl Shard {
             State::Connected { .. } | State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
         }
         for subscription in client.subscriptions() {
-            let text = self.subscriptions.text(*subscription);
+            let text = self.subscriptions.filter_text(*subscription);
             let is_exclusive =
                 subscription.group().is_none() && self.subscriptions.is_exclusive(slot, subscription.filter);
             let text = if is_exclusive { exclusive_key(&text) } else { text };
@@ -44,30 +44,30 @@ impl Shard {
         session
     }
 
-    /// Gives a client its session from another node, without connection until one comes. Returns its window.
-    pub(super) fn restore(
+    /// Restores a session from a snapshot, in the disconnected state. Returns its inflight window.
+    pub(super) fn restore_session_snapshot(
         &mut self,
         slot: u32,
         session: MovingSession,
         now: Now,
         fx: &mut impl Effects,
-    ) -> Inflight {
+    ) -> InflightState {
         let client = &mut self.clients[slot];
         (client.info.created_at, client.info.discards_older) = (session.created_at, session.discards_older);
         client.expiry = session.expiry_secs;
         client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, verdict: None }));
-        let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
+        let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
         client.is_stored = client.belongs_on_disk();
-        self.outbox.has_unadopted |= self.outbox.wants(client);
-        self.clients.note_change(slot);
-        self.dedup.begin(slot, session.marks);
+        self.outbox.has_unadopted |= self.outbox.should_replicate(client);
+        self.clients.mark_changed(slot);
+        self.dedup.begin_handoff(slot, session.marks);
         self.dedup.remember_all(slot);
         self.dedup.remember(slot, session.received);
         self.dedup.remember(slot, session.messages.iter().map(|queued| queued.publication));
         let mut exclusive = Vec::new();
         for (text, options) in session.subscriptions {
-            let (group, filter) = match (shared(&text), exclusive_filter(&text)) {
+            let (group, filter) = match (split_shared_filter(&text), exclusive_filter(&text)) {
                 (Some((group, filter)), _) => (Some(group), filter),
                 (None, Some(filter)) => {
                     exclusive.push(filter.into());
@@ -81,11 +81,12 @@ impl Shard {
         if let Some(arriving) = &mut self.clients[slot].arriving {
             arriving.resubscribed = false;
         }
-        // Before the routes are announced: a node that knows them has to know the holder of the filters.
-        self.keep_exclusive(slot, exclusive, fx);
-        // Messages of an older session of this node.
+        // Claim exclusive filters before the routes are announced: a node that knows a route must also know who holds its
+        // filter.
+        self.reclaim_exclusive_filters(slot, exclusive, fx);
+        // Add the in-doubt messages that an older session has left on this node.
         let older = self.dedup.take_in_doubt(slot);
-        let older = self.still_owed(slot, older, fx);
+        let older = self.select_undelivered(slot, older, fx);
         let client = &mut self.clients[slot];
         for queued in older.into_iter().chain(session.messages) {
             client.mailbox.push_restored(queued, &client.zone);
@@ -93,7 +94,7 @@ impl Shard {
         if !session.replays.is_empty() {
             self.clients[slot].mailbox.replays_mut().extend(session.replays);
         }
-        Inflight::decode(&session.inflight).unwrap_or_default()
+        InflightState::decode(&session.inflight).unwrap_or_default()
     }
 }
 
@@ -102,7 +103,7 @@ fn exclusive_key(filter: &str) -> String {
     format!("$exclusive/{filter}")
 }
 
-/// The inverse of [`exclusive_key`].
+/// The inverse of [`exclusive_key`]: removes the `$exclusive/` prefix.
 fn exclusive_filter(key: &str) -> Option<&str> {
     match ParsedFilter::parse(key, None) {
         Some(ParsedFilter::Exclusive(filter)) => Some(filter),

@@ -11,20 +11,20 @@ use mqtt::{Now, Properties, QoS, Reason, Version};
 use super::Shard;
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, State};
-use crate::effects::{Effects, Extent, Passing, Pressure};
-use crate::event::{Event, EventKind, Profile, SubscribedBy};
+use crate::effects::{AllowedPackets, Effects, Pressure, RouteSyncScope};
+use crate::event::{Event, EventKind, Profile, SubscribeDetails};
 use crate::groups::shared_key;
-use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, Pending};
-use crate::replicated::request::Change;
-use crate::replicated::wait::Then;
+use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
+use crate::replicated::request::SessionUpdate;
+use crate::replicated::wait::AfterCommit;
 use crate::subscription::Options;
-use crate::subscriptions::Added;
+use crate::subscriptions::AddOutcome;
 
-/// The events of a SUBSCRIBE. They wait until all its filters are checked, as the first event names all allowed ones.
+/// The events of a SUBSCRIBE. They are reported after all filters are checked, as the first event lists all allowed filters.
 #[derive(Default)]
 struct SubscribeEvents<'a> {
     allowed: Vec<(String, SubscriptionOptions)>,
-    made: Vec<(String, Options, SubscribedBy<'a>)>,
+    made: Vec<(String, Options, SubscribeDetails<'a>)>,
 }
 
 impl SubscribeEvents<'_> {
@@ -35,15 +35,15 @@ impl SubscribeEvents<'_> {
             .iter()
             .map(|(filter, options)| SubscribeFilter { filter, options: *options })
             .collect();
-        fx.event(Event::Subscribing { client, filters: &filters, properties });
+        fx.report_event(Event::Subscribing { client, filters: &filters, properties });
         for (filter, options, request) in self.made {
-            fx.event(Event::Subscribed { client, filter: &filter, options, request });
+            fx.report_event(Event::Subscribed { client, filter: &filter, options, request });
         }
     }
 }
 
 impl Shard {
-    pub(super) fn subscribe_from(
+    pub(super) fn handle_subscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -56,7 +56,7 @@ impl Shard {
         let (packet_id, serial) = (packet.packet_id, client.serial);
         let (codes, is_announced, wanted) = (Vec::new(), false, Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id, codes, is_announced, wanted };
-        let is_observed = self.wants(EventKind::Subscribing) || self.wants(EventKind::Subscribed);
+        let is_observed = self.wants_event(EventKind::Subscribing) || self.wants_event(EventKind::Subscribed);
         let mut events = is_observed.then(SubscribeEvents::default);
         for wanted in packet.filters() {
             let code = self.subscribe_filter(packet, &wanted, &mut answer, &mut events, now, fx);
@@ -68,7 +68,7 @@ impl Shard {
         if let Some(events) = events {
             events.report(Profile(&self.clients[slot]), packet.properties, fx);
         }
-        self.clients.note_awaited_change(slot);
+        self.clients.mark_changed_awaiting_disk(slot);
         let is_denied = answer.codes.contains(&Reason::NotAuthorized.code());
         let client = &mut self.clients[slot];
         if is_denied && client.zone.acl_deny_action == DenyAction::Disconnect {
@@ -79,17 +79,17 @@ impl Shard {
         }
         if !answer.wanted.is_empty() {
             fx.pause(conn);
-            self.ask_exclusive(answer, fx);
+            self.request_exclusive_filters(answer, fx);
         } else if self.delays_suback(&answer) {
-            fx.hold_back(conn, Passing::Subscriptions);
-            self.answer_when_routes_in(answer, now, fx);
+            fx.hold_back_input(conn, AllowedPackets::Subscriptions);
+            self.suback_when_routes_known(answer, now, fx);
         } else {
             self.answer_subscribe(slot, conn, packet_id, &answer.codes, fx);
         }
     }
 
-    /// Subscribes one filter of a SUBSCRIBE, or notes in `answer` that it is to be asked for exclusively. Returns its reason
-    /// code.
+    /// Subscribes one filter of a SUBSCRIBE, and returns its reason code. A new exclusive filter is only added to `answer`,
+    /// to be requested later.
     fn subscribe_filter<'a>(
         &mut self,
         packet: &Subscribe<'a>,
@@ -106,18 +106,18 @@ impl Shard {
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
             let operation = Operation::Subscribe { qos: wanted.options.qos };
-            fx.event(Event::Denied { client, operation, topic: wanted.filter });
+            fx.report_event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
         if let Some(events) = events {
-            events.allowed.push((key_of(subscribed), wanted.options));
+            events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
         if fx.pressure() >= Pressure::Refuse && !self.has_subscribed(slot, subscribed) {
             self.stats.overload_refused += 1;
             return Err(Reason::QuotaExceeded);
         }
-        let options = self.options(slot, wanted, packet.subscription_id().unwrap_or(0));
-        let (group, filter) = self.mounted(slot, subscribed);
+        let options = self.subscription_options(slot, wanted, packet.subscription_id().unwrap_or(0));
+        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
         let retain_handling = wanted.options.retain_handling;
         if self.subscriptions.has_exclusive() || matches!(subscribed, ParsedFilter::Exclusive(_)) {
             let held = self.subscriptions.index.find(&filter);
@@ -138,72 +138,86 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
-        self.spread_subscription(slot, group.as_deref(), &filter, fx);
+        self.propagate_subscription(slot, group.as_deref(), &filter, fx);
         if let Some(events) = events {
             let request =
-                SubscribedBy { is_new: added.is_new, retain_handling, properties: packet.properties };
-            events.made.push((with_group(group.as_deref(), &filter), options, request));
+                SubscribeDetails { is_new: added.is_new, retain_handling, properties: packet.properties };
+            events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
         }
-        if group.is_none() && is_owed_retained(retain_handling, added) {
-            self.owe_retained(slot, &filter, options);
+        if group.is_none() && should_send_retained(retain_handling, added) {
+            self.schedule_retained_replay(slot, &filter, options);
         }
         Ok(options.qos)
     }
 
-    /// Makes the subscriptions of [`Effects::subscriptions`]. The client is not read until they are in force: they wait as a SUBSCRIBE
-    /// without reason codes.
+    /// Adds the automatic subscriptions of [`Effects::auto_subscriptions`]. The client is not read until they are in force:
+    /// they wait like a SUBSCRIBE without reason codes.
     #[cold]
     pub(super) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
-        let all = fx.subscriptions(Profile(&self.clients[slot]));
+        let all = fx.auto_subscriptions(Profile(&self.clients[slot]));
         if all.is_empty() {
             return;
         }
         let mut is_announced = false;
         for (text, asked) in all {
             let Some(parsed) = ParsedFilter::parse(&text, None) else { continue };
-            let options = self.options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
-            let (group, filter) = self.mounted(slot, parsed);
+            let options =
+                self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
+            let (group, filter) = self.group_and_mounted_filter(slot, parsed);
             let added =
                 self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
             is_announced |= added.is_announced;
             let retain_handling = asked.retain_handling;
-            let request = SubscribedBy { is_new: added.is_new, retain_handling, ..SubscribedBy::default() };
-            self.subscribed(slot, group.as_deref(), &filter, options, request, fx);
-            if group.is_none() && is_owed_retained(retain_handling, added) {
-                self.owe_retained(slot, &filter, options);
+            let request =
+                SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
+            self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
+            if group.is_none() && should_send_retained(retain_handling, added) {
+                self.schedule_retained_replay(slot, &filter, options);
             }
         }
-        self.clients.note_awaited_change(slot);
+        self.clients.mark_changed_awaiting_disk(slot);
         let (serial, codes, wanted) = (self.clients[slot].serial, Vec::new(), Vec::new());
         let answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
         if self.delays_suback(&answer) {
             fx.hold_until_routed(conn);
             fx.pause(conn);
-            self.answer_when_routes_in(answer, now, fx);
+            self.suback_when_routes_known(answer, now, fx);
         } else {
-            self.replay(slot, fx);
+            self.start_retained_replay(slot, fx);
         }
     }
 
-    /// Tells the Raft log, the holders and the observers of a new or changed subscription.
-    pub(super) fn subscribed(
+    /// Reports a new or changed subscription to the Raft log, to the table of persistent sessions per route, and to the
+    /// observers.
+    pub(super) fn announce_subscription(
         &mut self,
         slot: u32,
         group: Option<&str>,
         filter: &str,
         options: Options,
-        request: SubscribedBy<'_>,
+        request: SubscribeDetails<'_>,
         fx: &mut impl Effects,
     ) {
-        self.spread_subscription(slot, group, filter, fx);
-        if self.wants(EventKind::Subscribed) {
-            let filter = &with_group(group, filter);
-            fx.event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options, request });
+        self.propagate_subscription(slot, group, filter, fx);
+        if self.wants_event(EventKind::Subscribed) {
+            let filter = &filter_with_group(group, filter);
+            fx.report_event(Event::Subscribed {
+                client: Profile(&self.clients[slot]),
+                filter,
+                options,
+                request,
+            });
         }
     }
 
-    /// The same without the observers.
-    fn spread_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
+    /// Reports a new or changed subscription to the Raft log and to the table of persistent sessions per route.
+    fn propagate_subscription(
+        &mut self,
+        slot: u32,
+        group: Option<&str>,
+        filter: &str,
+        fx: &mut impl Effects,
+    ) {
         self.log_subscription(slot, group, filter);
         self.report_subscribed(slot, group, filter, fx);
     }
@@ -216,7 +230,7 @@ impl Shard {
     }
 
     /// Sends a SUBACK once all nodes know the routes: only then does the client get every message that is published from now on.
-    pub(super) fn answer_when_routes_in(
+    pub(super) fn suback_when_routes_known(
         &mut self,
         answer: ExclusiveSubscribe,
         now: Now,
@@ -225,10 +239,10 @@ impl Shard {
         let ExclusiveSubscribe { slot, serial, packet_id, codes, .. } = answer;
         self.pending.add_suback(serial);
         if self.clients[slot].is_replicated {
-            return self.answer_after_log(slot, Then::Suback { id: packet_id, codes }, now, fx);
+            return self.answer_after_log(slot, AfterCommit::Suback { id: packet_id, codes }, now, fx);
         }
-        let pending = Pending::Subscribe { slot, serial, packet_id, codes };
-        self.when_routes_in(Extent::Cluster, pending, now, fx);
+        let pending = PendingAction::Subscribe { slot, serial, packet_id, codes };
+        self.after_routes_synced(RouteSyncScope::Cluster, pending, now, fx);
     }
 
     pub(super) fn answer_subscribe(
@@ -241,17 +255,17 @@ impl Shard {
     ) {
         let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
         if codes.is_empty() {
-            // The server has subscribed, see `subscribe_at_connect`.
-            return self.replay(slot, fx);
+            // These are automatic subscriptions, which get no SUBACK; see `subscribe_at_connect`.
+            return self.start_retained_replay(slot, fx);
         }
-        session.suback(packet_id, codes, fx.out(conn));
+        session.send_suback(packet_id, codes, fx.out(conn));
         self.stats.packets_suback_sent += 1;
         self.stats.packets_sent += 1;
-        self.clients[slot].count_answer();
-        self.replay(slot, fx);
+        self.clients[slot].count_control_packet();
+        self.start_retained_replay(slot, fx);
     }
 
-    pub(super) fn unsubscribe_from(
+    pub(super) fn handle_unsubscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -260,7 +274,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.stats.client_unsubscribe += 1;
-        if self.wants(EventKind::Unsubscribing) {
+        if self.wants_event(EventKind::Unsubscribing) {
             self.report_unsubscribing(slot, packet, fx);
         }
         let mut codes = Vec::new();
@@ -273,26 +287,26 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         if let (None, Some(cache)) = (&client.subscriptions, &mut client.acl_cache) {
-            cache.forget_many_filters();
+            cache.drop_excess_filter_entries();
         }
         if !client.is_replicated {
             return self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
         }
         fx.pause(conn);
         self.pending.add_suback(self.clients[slot].serial);
-        self.answer_after_log(slot, Then::Unsuback { id: packet.packet_id, codes }, now, fx);
+        self.answer_after_log(slot, AfterCommit::Unsuback { id: packet.packet_id, codes }, now, fx);
     }
 
     #[cold]
     fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
         let key = |text| {
             let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
-            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(key_of)
+            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
         };
         let keys: Vec<_> = packet.filters().filter_map(key).collect();
         let filters: Vec<_> = keys.iter().map(String::as_str).collect();
         let client = Profile(&self.clients[slot]);
-        fx.event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
+        fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
     }
 
     pub(super) fn answer_unsubscribe(
@@ -304,10 +318,10 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
-        session.unsuback(packet_id, codes, fx.out(conn));
+        session.send_unsuback(packet_id, codes, fx.out(conn));
         self.stats.packets_unsuback_sent += 1;
         self.stats.packets_sent += 1;
-        self.clients[slot].count_answer();
+        self.clients[slot].count_control_packet();
     }
 
     /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
@@ -319,13 +333,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
-        let (group, filter) = self.mounted(slot, subscribed);
+        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
         let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
-        self.clients.note_awaited_change(slot);
+        self.clients.mark_changed_awaiting_disk(slot);
         self.end_subscription(slot, key, properties, fx)
     }
 
-    /// Returns false if the session has no subscription with this key.
+    /// Ends a subscription. Returns false if the session has no subscription with this key.
     pub(super) fn end_subscription(
         &mut self,
         slot: u32,
@@ -337,14 +351,17 @@ impl Shard {
         if client.is_replicated
             && let Some(ended) = client.subscription(key)
         {
-            self.outbox.change(slot, Change::Unsubscribe(&self.subscriptions.text(ended)));
+            self.outbox.push_session_change(
+                slot,
+                SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)),
+            );
         }
         if self.subscriptions.selection().has(EventKind::Unsubscribed)
             && let Some(ended) = client.subscription(key)
         {
-            fx.event(Event::Unsubscribed {
+            fx.report_event(Event::Unsubscribed {
                 client: Profile(client),
-                filter: &self.subscriptions.text(ended),
+                filter: &self.subscriptions.filter_text(ended),
                 options: ended.options(),
                 properties,
             });
@@ -352,13 +369,13 @@ impl Shard {
         let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
         let is_ended = self.subscriptions.end(slot, client, key, fx);
         if is_shared {
-            self.give_back_left_groups(slot, fx);
+            self.give_back_to_left_groups(slot, fx);
         }
         is_ended
     }
 
-    /// Checks one filter of a SUBSCRIBE. `asked`: filters of the packet that are to be asked for exclusively; they count as
-    /// subscriptions.
+    /// Checks one filter of a SUBSCRIBE. `asked` is the number of exclusive filters of the packet that are not granted yet;
+    /// they count as subscriptions.
     fn may_subscribe<'a>(
         &mut self,
         slot: u32,
@@ -387,11 +404,11 @@ impl Shard {
     }
 
     /// The options of a new subscription, within the rules of the client's zone.
-    fn options(&self, slot: u32, wanted: &SubscribeFilter<'_>, identifier: u32) -> Options {
+    fn subscription_options(&self, slot: u32, wanted: &SubscribeFilter<'_>, identifier: u32) -> Options {
         let client = &self.clients[slot];
         let (zone, asked) = (&client.zone, wanted.options);
         let is_v5 = client.info.version == Version::V5;
-        // 5.0 has options for both. A bridge of 3.x does not get its own messages back, and gets the retain flag unchanged.
+        // MQTT 5.0 has No Local and Retain As Published. An MQTT 3.x bridge cannot request them, and always gets both.
         let is_old_bridge = client.info.is_bridge && !is_v5;
         let follows_zone = !is_v5 || client.protocol().gateway == Some(config::gateways::Kind::Sn);
         Options {
@@ -404,15 +421,19 @@ impl Shard {
 
     /// True if a SUBSCRIBE would only change the options of a subscription.
     fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>) -> bool {
-        let (group, filter) = self.mounted(slot, subscribed);
+        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
         let key = self.subscriptions.key(group.as_deref(), &filter);
         let own = self.clients[slot].subscriptions.as_ref();
         key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
     }
 
-    /// The group, and the filter with the client's mountpoint.
-    fn mounted<'a>(&self, slot: u32, subscribed: ParsedFilter<'a>) -> (Option<String>, Cow<'a, str>) {
-        let filter = match self.clients[slot].mount() {
+    /// Returns the name of the shared group, if any, and the filter with the client's mountpoint.
+    fn group_and_mounted_filter<'a>(
+        &self,
+        slot: u32,
+        subscribed: ParsedFilter<'a>,
+    ) -> (Option<String>, Cow<'a, str>) {
+        let filter = match self.clients[slot].mountpoint() {
             "" => Cow::Borrowed(subscribed.filter()),
             mount => Cow::Owned([mount, subscribed.filter()].concat()),
         };
@@ -422,9 +443,15 @@ impl Shard {
         }
     }
 
-    /// Subscribes a filter for a client, by an operator. Returns false if there is no such client or the filter is invalid; an
-    /// exclusive filter can only be subscribed by the client.
-    pub fn subscribe_for(&mut self, client: &str, text: &str, qos: QoS, fx: &mut impl Effects) -> bool {
+    /// Subscribes a client to a filter at an operator's request. Returns false if there is no such client, or the filter is
+    /// invalid or exclusive: only the client itself can subscribe an exclusive filter.
+    pub fn subscribe_for_client(
+        &mut self,
+        client: &str,
+        text: &str,
+        qos: QoS,
+        fx: &mut impl Effects,
+    ) -> bool {
         let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None))
         else {
             return false;
@@ -434,30 +461,32 @@ impl Shard {
         {
             return false;
         }
-        let (group, filter) = self.mounted(slot, subscribed);
+        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
         let options = Options { qos: qos as u8, ..Options::default() };
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
-        self.clients.note_change(slot);
-        let request = SubscribedBy { is_new: added.is_new, ..SubscribedBy::default() };
-        self.subscribed(slot, group.as_deref(), &filter, options, request, fx);
+        self.clients.mark_changed(slot);
+        let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
+        self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
         if group.is_none() && added.is_new {
-            self.owe_retained(slot, &filter, options);
-            self.replay(slot, fx);
+            self.schedule_retained_replay(slot, &filter, options);
+            self.start_retained_replay(slot, fx);
         }
         true
     }
 
-    /// Unsubscribes a filter for a client, by an operator. Returns false if there is no such client or subscription.
-    pub fn unsubscribe_for(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
+    /// Unsubscribes a client from a filter at an operator's request. Returns false if there is no such client or
+    /// subscription.
+    pub fn unsubscribe_for_client(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
         self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, Properties::NONE, fx))
     }
 
-    /// Filters of persistent sessions with QoS 1 or 2, shared ones included, sorted. For a driver that has to restore its tables.
+    /// The sorted QoS 1 and 2 filters of persistent sessions, including shared ones. The driver restores its tables from
+    /// them.
     pub fn persistent_filters(&self) -> Vec<String> {
         let all = self.clients.iter().flat_map(|(_, client)| client.subscriptions());
         let persistent = all.filter(|s| self.subscriptions.is_persistent(**s));
-        let mut filters: Vec<String> = persistent.map(|s| self.subscriptions.text(*s)).collect();
+        let mut filters: Vec<String> = persistent.map(|s| self.subscriptions.filter_text(*s)).collect();
         filters.sort();
         filters.dedup();
         filters
@@ -465,12 +494,12 @@ impl Shard {
 }
 
 /// A filter as events name it: with its group, and without `$exclusive/`.
-fn key_of(parsed: ParsedFilter<'_>) -> String {
+fn filter_for_event(parsed: ParsedFilter<'_>) -> String {
     let group = if let ParsedFilter::Shared { group, .. } = parsed { Some(group) } else { None };
-    with_group(group, parsed.filter())
+    filter_with_group(group, parsed.filter())
 }
 
-fn with_group(group: Option<&str>, filter: &str) -> String {
+fn filter_with_group(group: Option<&str>, filter: &str) -> String {
     group.map_or_else(|| filter.to_owned(), |group| shared_key(group, filter))
 }
 
@@ -491,7 +520,7 @@ pub fn check_filter<'a>(text: &'a str, zone: &Zone) -> Result<ParsedFilter<'a>, 
 }
 
 /// Whether a subscription gets the retained messages. [MQTT-3.3.1-9, -10, -11]
-pub(super) fn is_owed_retained(handling: RetainHandling, added: Added) -> bool {
+pub(super) fn should_send_retained(handling: RetainHandling, added: AddOutcome) -> bool {
     match handling {
         RetainHandling::Always => true,
         RetainHandling::IfNew => added.is_new,

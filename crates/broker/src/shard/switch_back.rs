@@ -1,4 +1,5 @@
-//! A replicated session goes back into memory when no member asks for `quorum` any more (ADR 0061). Its client stays connected.
+//! Moves replicated sessions back into memory when no node is configured for `quorum` any more (ADR 0061). Clients stay
+//! connected.
 //!
 //! Each message of a plain subscription comes twice: through the Raft log, and as a *live copy* from its publisher's shard. A replicated
 //! session ignores the live copies of QoS 1 and 2. A round changes some clients from the one way to the other:
@@ -18,48 +19,48 @@ use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
 use super::Shard;
-use crate::effects::{Effects, Extent};
-use crate::event::Cause;
+use crate::effects::{Effects, RouteSyncScope};
+use crate::event::ConnectionEndCause;
 use crate::mailbox::QueuedMessage;
-use crate::pending::Pending;
+use crate::pending::PendingAction;
 use crate::replicated::attachment::Attachment;
-use crate::replicated::item::Item;
+use crate::replicated::item::QueueItem;
 use crate::replicated::request::Extension;
-use crate::replicated::switch_back::{Step, Switched};
+use crate::replicated::switch_back::{SwitchBackStep, SwitchedSession};
 use crate::subscription::{Options, Subscription};
 
-/// The clients of one round, and the slots in which they are searched.
+/// Maximum number of clients in one switch-back round, and of slots that are searched for them.
 const CLIENTS_MAX: usize = 1_000;
 const SLOTS_MAX: u32 = 16_384;
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// Milliseconds after which frames that have reached this node have reached this shard.
 const SETTLE_MS: u64 = 100;
-/// Milliseconds between two searches through all slots, and that a flush may take.
+/// Milliseconds between two searches through all slots, and the time limit of a flush.
 const PAUSE_MS: u64 = 250;
 const FLUSH_LIMIT_MS: u64 = 5_000;
 
 impl Shard {
-    /// Takes the next step, if that is due.
-    pub(super) fn switch_back_some(&mut self, now: Now, fx: &mut impl Effects) {
+    /// Runs the next step of moving replicated sessions back into memory, if that step is due.
+    pub(super) fn advance_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
         if self.outbox.switch_back_at().is_none_or(|at| now < at) {
             return;
         }
         match self.outbox.switch_back.step {
-            Step::Idle => self.begin_switch_back(now, fx),
-            Step::Recorded => {
+            SwitchBackStep::Idle => self.begin_switch_back(now, fx),
+            SwitchBackStep::Recorded => {
                 let state = &mut self.outbox.switch_back;
-                (state.step, state.due_at) = (Step::Flushing, now.plus(FLUSH_LIMIT_MS));
+                (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
                 let flush =
                     Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
-                self.outbox.extension(&flush);
+                self.outbox.push_extension(&flush);
             }
-            Step::Flushing => {
+            SwitchBackStep::Flushing => {
                 let slots = std::mem::take(&mut self.outbox.switch_back.slots);
                 slots.into_iter().for_each(|slot| self.stay_replicated(slot, fx));
-                self.outbox.switch_back.step = Step::Idle;
+                self.outbox.switch_back.step = SwitchBackStep::Idle;
             }
-            Step::Drained => self.finish_switch_back(now, fx),
-            Step::Recording | Step::Draining => {}
+            SwitchBackStep::Drained => self.finish_switch_back(now, fx),
+            SwitchBackStep::Recording | SwitchBackStep::Draining => {}
         }
     }
 
@@ -83,30 +84,36 @@ impl Shard {
         (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
         if !slots.is_empty() {
             (state.round, state.slots, state.held_bytes) = (state.round + 1, slots, 0);
-            self.await_live_copies(Step::Recording, now, fx);
+            self.await_live_copies(SwitchBackStep::Recording, now, fx);
         }
     }
 
-    fn await_live_copies(&mut self, step: Step, now: Now, fx: &mut impl Effects) {
+    fn await_live_copies(&mut self, step: SwitchBackStep, now: Now, fx: &mut impl Effects) {
         (self.outbox.switch_back.step, self.outbox.switch_back.due_at) = (step, Now(u64::MAX));
-        self.when_routes_in(Extent::Delivered, Pending::LiveCopies, now, fx);
+        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::LiveCopies, now, fx);
     }
 
     pub(super) fn live_copies_arrived(&mut self, now: Now) {
         let state = &mut self.outbox.switch_back;
-        state.step = if state.step == Step::Recording { Step::Recorded } else { Step::Drained };
+        state.step = if state.step == SwitchBackStep::Recording {
+            SwitchBackStep::Recorded
+        } else {
+            SwitchBackStep::Drained
+        };
         state.due_at = now.plus(SETTLE_MS);
     }
 
-    /// A member stays replicated until its groups are drained too, as the Raft log keeps no queue for members in memory alone.
-    pub(super) fn flushed(
+    /// Ends the flush step. A shared group member stays replicated until its groups are drained: the Raft log keeps no queue
+    /// for members that are only in memory.
+    pub(super) fn finish_switch_back_flush(
         &mut self,
         round: u64,
         queued_groups: &BTreeSet<Arc<str>>,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if (self.outbox.switch_back.round, self.outbox.switch_back.step) != (round, Step::Flushing) {
+        if (self.outbox.switch_back.round, self.outbox.switch_back.step) != (round, SwitchBackStep::Flushing)
+        {
             return;
         }
         for slot in self.outbox.switch_back.slots.clone() {
@@ -114,7 +121,7 @@ impl Shard {
                 is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete)
             };
             let has_queue = |own: &Subscription| {
-                own.group().is_some() && queued_groups.contains(&*self.subscriptions.text(*own))
+                own.group().is_some() && queued_groups.contains(&*self.subscriptions.filter_text(*own))
             };
             if !self.outbox.attachment(slot).is_some_and(is_ready)
                 || self.clients[slot].subscriptions().iter().any(has_queue)
@@ -122,30 +129,30 @@ impl Shard {
                 self.stay_replicated(slot, fx);
             }
         }
-        self.await_live_copies(Step::Draining, now, fx);
+        self.await_live_copies(SwitchBackStep::Draining, now, fx);
     }
 
-    /// Takes a client out of the round.
+    /// Removes a client from the switch-back round, so that its session stays replicated.
     fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
         if self.outbox.attachment(slot).and_then(|own| own.switch.take()).is_some() {
-            // Retained messages have waited.
-            self.pump(slot, fx);
+            // Send the retained messages that were held back during the round.
+            self.send_queued(slot, fx);
         }
     }
 
-    /// Returns true if a switching client does not get this item of the Raft log.
+    /// Returns true if a client that is switching back to memory must skip this queue item of the Raft log.
     #[cold]
-    pub(super) fn skips_logged(&mut self, slot: u32, item: &Item) -> bool {
+    pub(super) fn skips_item_during_switch(&mut self, slot: u32, item: &QueueItem) -> bool {
         let step = self.outbox.switch_back.step;
         let overlap = self.outbox.attachment(slot).and_then(|own| own.switch.as_mut());
         let is_doubled = item.group == 0 && item.qos() > 0;
-        if is_doubled && step < Step::Draining {
+        if is_doubled && step < SwitchBackStep::Draining {
             overlap
                 .zip(item.stored)
                 .into_iter()
-                .for_each(|(overlap, stored)| overlap.add_logged(stored.blob));
+                .for_each(|(overlap, stored)| overlap.add_from_raft_log(stored.blob));
         }
-        is_doubled && step >= Step::Draining
+        is_doubled && step >= SwitchBackStep::Draining
     }
 
     #[cold]
@@ -162,34 +169,34 @@ impl Shard {
         if has_capacity {
             let message = cache.shared_message(message).clone();
             let bytes = size_of::<QueuedMessage>() + message.as_bytes().len();
-            overlap.add_live(QueuedMessage::new(message, options, 0));
+            overlap.add_direct(QueuedMessage::new(message, options, 0));
             self.outbox.switch_back.held_bytes += bytes;
         }
     }
 
     fn finish_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
-        self.outbox.switch_back.step = Step::Idle;
+        self.outbox.switch_back.step = SwitchBackStep::Idle;
         let slots = std::mem::take(&mut self.outbox.switch_back.slots);
         let switched = slots.into_iter().filter_map(|slot| self.switch_back(slot, now, fx)).collect();
-        self.when_routes_in(Extent::Cluster, Pending::Release(switched), now, fx);
+        self.after_routes_synced(RouteSyncScope::Cluster, PendingAction::Release(switched), now, fx);
     }
 
-    fn switch_back(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<Switched> {
+    fn switch_back(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<SwitchedSession> {
         let own = self.outbox.attachment(slot)?;
         let overlap = own.switch.take()?;
-        // Messages of its groups may wait for the disk.
+        // The switch fails if live copies are missing, or if shared group messages may still have to be read from disk.
         if overlap.is_incomplete || own.feed.is_some() {
-            // Its next connection gets the messages that this one has ignored.
+            // Disconnect the client. Its next connection gets the messages that this connection has ignored.
             self.clients[slot].will = None;
-            self.dismiss(slot, Reason::ServerBusy, Cause::Adopted, now, fx);
+            self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
             return None;
         }
         let Attachment { handle, received, .. } = self.outbox.set_attachment(slot, None)?;
         let client = &mut self.clients[slot];
         client.is_replicated = false;
-        client.mailbox.set_elsewhere(0, false);
+        client.mailbox.set_raft_log_backlog(0, false);
         for queued in client.mailbox.extract(|_| true) {
-            // It has a position in place of its publication.
+            // Clear the publication id: in a replicated session, that field holds the queue position.
             client
                 .mailbox
                 .push_restored(QueuedMessage { publication: Default::default(), ..queued }, &client.zone);
@@ -198,19 +205,19 @@ impl Shard {
             self.subscriptions.set_persistent(client, true, fx);
             client.announce_lifetime(fx);
         }
-        self.subscriptions.count_as_member(slot, client, fx);
+        self.subscriptions.make_local_group_member(slot, client, fx);
         let id = client.id.clone();
         for queued in overlap.into_missing() {
             self.stats.messages_delivered += 1;
-            self.accept_waited(slot, queued, fx);
+            self.enqueue_held_message(slot, queued, fx);
         }
-        self.pump(slot, fx);
-        Some(Switched { id, attachment: handle.attachment, received })
+        self.send_queued(slot, fx);
+        Some(SwitchedSession { id, attachment: handle.attachment, received })
     }
 
-    pub(super) fn release_switched(&mut self, all: Vec<Switched>) {
-        for Switched { id, attachment, received } in all {
-            self.outbox.extension(&Extension::Release { id: &id, attachment, received });
+    pub(super) fn release_switched_sessions(&mut self, all: Vec<SwitchedSession>) {
+        for SwitchedSession { id, attachment, received } in all {
+            self.outbox.push_extension(&Extension::Release { id: &id, attachment, received });
         }
     }
 }

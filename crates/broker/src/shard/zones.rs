@@ -1,4 +1,4 @@
-//! New zones for the clients and sessions that the shard has already (ADR 0048).
+//! Applies changed zone settings to the existing clients and sessions of a shard (ADR 0048).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use crate::pending_conn::zone_expiry_secs;
 
 impl Shard {
     /// The zone of a connected client.
-    pub fn zone_at(&self, conn: ConnId) -> Option<&Zone> {
-        let client = &self.clients[self.clients.at(conn)?];
+    pub fn zone_of_connection(&self, conn: ConnId) -> Option<&Zone> {
+        let client = &self.clients[self.clients.slot_of_conn(conn)?];
         client.is_connected().then_some(&*client.zone)
     }
 
-    /// True if the Raft log has the limits of the connection's session, or is about to get them.
-    pub fn is_replicated_at(&self, conn: ConnId) -> bool {
-        self.clients.at(conn).map(|slot| &self.clients[slot]).is_some_and(|client| {
+    /// True if the Raft log stores the zone limits of the connection's session, or is about to get them.
+    pub fn is_connection_replicated(&self, conn: ConnId) -> bool {
+        self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]).is_some_and(|client| {
             client.is_replicated || (matches!(client.state, State::Attaching(_)) && client.expiry > 0)
         })
     }
@@ -28,39 +28,40 @@ impl Shard {
     /// Replaces the zone of a connection by one from [`Zone::for_connection`]. Cached ACL verdicts stay until
     /// [`Shard::set_access`].
     pub fn set_zone(&mut self, conn: ConnId, zone: Arc<Zone>, fx: &mut impl Effects) {
-        let Some(slot) = self.clients.at(conn) else { return };
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return };
         let client = &mut self.clients[slot];
-        if let Some(Some(waiting)) = client.waiting_mut() {
+        if let Some(Some(waiting)) = client.waiting_conn_mut() {
             waiting.pending.info.zone = zone;
         } else if let State::Connected { session, .. } = &mut client.state {
             session.change_zone(&client.zone, &zone, fx.epoch(), fx.out(conn));
             let has_other_window = client.zone.max_inflight != zone.max_inflight;
             self.change_zone(slot, zone);
             if has_other_window {
-                self.pump(slot, fx);
+                self.send_queued(slot, fx);
             }
         }
     }
 
-    /// Gives the absent sessions in some slots the zones of their names. A session whose zone is gone keeps it. Returns true if there
-    /// are higher slots.
+    /// Gives the disconnected sessions in `slots` the current settings of their zones. A session whose zone was removed
+    /// keeps the old settings. Returns true if higher slots remain.
     pub fn set_zones_of_absent(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
         for slot in slots.clone() {
             if let Some(client) = self.clients.get(slot)
                 && !matches!(client.state, State::Connected { .. } | State::Attaching(_))
                 && let Some(zone) = self.settings.zones.get(&client.zone.name)
-                // They differ if its listener has changed the zone during its last connection.
+                // The durability differs if the listener has overridden the zone during the session's last connection.
                 && zone.session_durability == client.zone.session_durability
             {
                 self.change_zone(slot, zone.clone());
-                self.follow_zone_expiry(slot, now, fx);
+                self.apply_zone_expiry(slot, now, fx);
             }
         }
         slots.end < self.clients.slot_end()
     }
 
-    /// Gives a persistent session the expiry of its zone, unless its client has set one. It counts from the end of the connection.
-    pub(super) fn follow_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Applies the zone's expiry to a persistent session, unless its client has set its own. Expiry counts from the
+    /// disconnect.
+    pub(super) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let is_from_client = client.info.version.is_v5() && client.info.listener.gateway.is_none();
         if is_from_client || client.expiry == 0 || client.expiry == zone_expiry_secs(&client.zone) {
@@ -74,7 +75,7 @@ impl Shard {
             kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
         }
         self.set_expiry(slot, secs, fx);
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 
     fn change_zone(&mut self, slot: u32, zone: Arc<Zone>) {
@@ -83,11 +84,11 @@ impl Shard {
         let has_other_order = before.mqueue_priorities != client.zone.mqueue_priorities
             || before.mqueue_default_priority != client.zone.mqueue_default_priority;
         if has_other_order {
-            client.mailbox.fix_order();
+            client.mailbox.freeze_order();
         }
         if has_other_order || before.name != client.zone.name {
-            self.clients.note_change(slot);
+            self.clients.mark_changed(slot);
         }
-        self.clients.arm(slot);
+        self.clients.arm_timer(slot);
     }
 }

@@ -4,7 +4,7 @@
 use broker::handoff_client_id;
 use broker::routes::{Change, Destination, GroupCount};
 use cluster::Now;
-use cluster::bus::lane::{KIND_MIN, Lane, LaneError, Limits, Sink};
+use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneError, Limits};
 
 use crate::harness::fuzz;
 use crate::op::{ConnectOptions, Op, PublishOptions, Rules, SubscribeOptions};
@@ -31,7 +31,7 @@ const TINY_PACKETS: ConnectOptions = ConnectOptions { expiry: 0, packet_max: 4, 
 #[derive(Default, PartialEq, Debug)]
 struct Frames(Vec<Vec<u8>>);
 
-impl Sink for Frames {
+impl FrameSink for Frames {
     fn frame(&mut self, kind: u8, body: &[u8]) {
         if kind == KIND_MIN {
             self.0.push(body.to_vec());
@@ -209,7 +209,7 @@ fn must_survive(bytes: &[u8], piece: usize, node: &mut Real) {
     let (mut lane, frames, outcome) = receive(bytes, piece);
     let (_, whole, same) = receive(bytes, usize::MAX);
     assert_eq!((&frames, outcome), (&whole, same), "the result does not depend on the lengths of the pieces");
-    assert!(lane.unfinished() <= LIMITS.frame_bytes_max + 4, "{}", lane.unfinished());
+    assert!(lane.partial_frame_bytes() <= LIMITS.frame_bytes_max + 4, "{}", lane.partial_frame_bytes());
     assert!(lane.backlog() == 0 && lane.to_write().len() <= 64, "{}", lane.to_write().len());
     for frame in &frames.0 {
         node.forwarded(PEER, frame);

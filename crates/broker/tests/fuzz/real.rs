@@ -12,7 +12,7 @@ use std::time::Duration;
 use broker::access::AllowAll;
 use broker::retained::Retained;
 use broker::routes::Destination;
-use broker::{ConnId, ConnInfo, Input, Settings, Shard, ShardConfig, Stamp, Zone};
+use broker::{ConnId, ConnInfo, PacketInput, Settings, Shard, ShardConfig, Stamp, Zone};
 use config::DefaultPriority;
 use mqtt::codec::{PACKET_BYTES_MAX, frame};
 use mqtt::packet::{AckKind, Connect};
@@ -117,8 +117,8 @@ impl Real {
         let first = frame(&bytes, PACKET_BYTES_MAX as usize).unwrap().unwrap();
         let packet = Packet::decode_from_client(version, &first).unwrap();
         let (now, Machine { shard, driver }) = (self.now(), &mut self.machines[shard]);
-        let input = Input { bytes: &bytes, packet: first.length };
-        assert_eq!(shard.packets(conn, packet, input, now, driver), bytes.len() - first.length);
+        let input = PacketInput { bytes: &bytes, packet: first.length };
+        assert_eq!(shard.handle_packets(conn, packet, input, now, driver), bytes.len() - first.length);
     }
 
     pub fn step(&mut self, op: &Op, payload: &str) {
@@ -134,7 +134,7 @@ impl Real {
             Op::Malformed { at } => {
                 if let Some((shard, conn, _)) = self.lines[at] {
                     let Machine { shard, driver } = &mut self.machines[shard];
-                    shard.malformed(conn, Reason::MalformedPacket, now, driver);
+                    shard.close_malformed(conn, Reason::MalformedPacket, now, driver);
                 }
             }
             Op::Wait { ms } => self.wait(ms),
@@ -152,8 +152,8 @@ impl Real {
                     let whole = frame(&bytes, PACKET_BYTES_MAX as usize).unwrap().unwrap();
                     let Machine { shard, driver } = &mut self.machines[shard];
                     match Packet::decode_from_client(version, &whole) {
-                        Ok(packet) => shard.packet(conn, packet, now, driver),
-                        Err(reason) => shard.malformed(conn, reason, now, driver),
+                        Ok(packet) => shard.handle_packet(conn, packet, now, driver),
+                        Err(reason) => shard.close_malformed(conn, reason, now, driver),
                     }
                 }
             }
@@ -175,7 +175,7 @@ impl Real {
                 }
                 let Machine { shard, driver } = &mut self.machines[n];
                 for ticket in std::mem::take(&mut driver.tickets) {
-                    shard.routes_in(ticket, now, driver);
+                    shard.on_routes_synced(ticket, now, driver);
                     moved = true;
                 }
                 for (ticket, filters) in std::mem::take(&mut driver.exclusive_requests) {
@@ -195,7 +195,7 @@ impl Real {
         let frames: Vec<_> = machine.driver.frames.extract_if(.., is_here).collect();
         for (destination, frame) in &frames {
             let Machine { shard, driver } = &mut self.machines[usize::from(destination.number())];
-            shard.forwarded(Destination::shard(from as u16), frame, driver);
+            shard.receive_forwarded(Destination::shard(from as u16), frame, driver);
         }
         !frames.is_empty()
     }
@@ -203,7 +203,7 @@ impl Real {
     /// Delivers a frame from a peer.
     pub fn forwarded(&mut self, peer: Destination, frame: &[u8]) {
         let Machine { shard, driver } = &mut self.machines[0];
-        shard.forwarded(peer, frame, driver);
+        shard.receive_forwarded(peer, frame, driver);
     }
 
     /// Delivers a handoff message from a peer.
@@ -217,14 +217,14 @@ impl Real {
     pub fn peer_claim(&mut self, peer: Destination, client: &str) {
         let now = self.now();
         let Machine { shard, driver } = &mut self.machines[0];
-        shard.peer_claim(peer, &client.into(), Stamp { time: 1, node: 1 }, now, driver);
+        shard.handle_peer_claim(peer, &client.into(), Stamp { time: 1, node: 1 }, now, driver);
     }
 
     fn lose(&mut self, at: usize) {
         let now = self.now();
         if let Some((shard, conn, _)) = self.lines[at].take() {
             let Machine { shard, driver } = &mut self.machines[shard];
-            shard.closed(conn, now, driver);
+            shard.on_connection_closed(conn, now, driver);
             driver.outs.remove(&conn);
         }
     }
@@ -241,7 +241,7 @@ impl Real {
             client_id: id.to_owned(),
             assigned: false,
             peer: SocketAddr::from(([127, 0, 0, 1], 5000)),
-            listener: broker::Endpoint::named("mqtt:tcp:external"),
+            listener: broker::Endpoint::from_listener_id("mqtt:tcp:external"),
             zone: self.zones[at].clone(),
             grant: None,
             proof: None,

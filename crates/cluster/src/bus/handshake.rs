@@ -9,14 +9,14 @@
 //! ```
 //!
 //! The cookie itself is never sent. A proof binds both challenges, both identities, the lane and the role, so it can be
-//! neither replayed nor reflected. The dialler proves first, so a stranger learns nothing that helps to guess the
-//! cookie. Confidentiality is left to TLS; [`Handshake::bind`] binds the proofs to its channel.
+//! neither replayed nor reflected. The dialler proves first, so an unverified peer learns nothing that helps to guess the
+//! cookie. Confidentiality is left to TLS; [`Handshake::bind_to_tls_channel`] binds the proofs to its channel.
 
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
 
 use crate::cause::Cause;
-use crate::id::{ClusterId, Incarnation, NodeId, Rank, Standing};
+use crate::id::{ClusterId, Incarnation, NodeId, Rank, RankFactors};
 use crate::name::{NAME_BYTES_MAX, NodeName};
 use crate::now::Now;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
@@ -30,7 +30,7 @@ pub const VERSION_MIN: u16 = 1;
 pub const VERSION_MAX: u16 = 1;
 /// Time limit of a handshake in milliseconds.
 pub const TIME_LIMIT: u64 = 10_000;
-/// Maximum size of a handshake message. It bounds the memory that a stranger can use.
+/// Maximum size of a handshake message. It bounds the memory that an unverified peer can use.
 const MESSAGE_BYTES_MAX: usize = 4_096;
 /// Maximum number of cookies tried.
 pub const COOKIES_MAX: usize = 8;
@@ -42,7 +42,7 @@ const REFUSE: u8 = 4;
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Purpose {
+pub enum ConnectionPurpose {
     /// The control lane of [`crate::Node`].
     Control,
     /// The data lane with this number, from the shard of that number at the dialler.
@@ -54,7 +54,7 @@ pub enum Purpose {
     Probe,
 }
 
-impl Purpose {
+impl ConnectionPurpose {
     fn encode(self) -> u64 {
         match self {
             Self::Control => 0,
@@ -80,26 +80,26 @@ impl Purpose {
     }
 }
 
-/// This node, as its handshakes show it.
+/// The identity and the credentials that this node uses in handshakes.
 #[derive(Debug, Clone)]
-pub struct Local {
+pub struct HandshakeIdentity {
     /// The identity of this node.
     pub id: NodeId,
-    /// Its name.
+    /// The name of this node.
     pub name: NodeName,
-    /// The incarnation of its process.
+    /// The incarnation of this node's process.
     pub incarnation: Incarnation,
-    /// The cluster that it belongs to.
+    /// The cluster that this node belongs to.
     pub cluster: ClusterId,
     /// The node's own cookie, followed by further cookies that peers may use; at most [`COOKIES_MAX`] are tried.
     pub cookies: Vec<Vec<u8>>,
     /// The capabilities of this node, one bit each.
     pub capabilities: u64,
-    /// See [`Rank`].
-    pub standing: Standing,
+    /// The changing part of the cluster's precedence, see [`Rank`].
+    pub standing: RankFactors,
 }
 
-impl Local {
+impl HandshakeIdentity {
     /// The precedence of this node's cluster.
     pub fn rank(&self) -> Rank {
         Rank { standing: self.standing, cluster: self.cluster }
@@ -109,20 +109,20 @@ impl Local {
 /// The authenticated node at the other end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its identity.
+    /// The identity of the peer.
     pub id: NodeId,
-    /// Its name.
+    /// The name of the peer.
     pub name: NodeName,
-    /// The incarnation of its process.
+    /// The incarnation of the peer's process.
     pub incarnation: Incarnation,
-    /// The cluster that it belongs to.
+    /// The cluster that the peer belongs to.
     pub cluster: ClusterId,
     /// The purpose of the connection.
-    pub purpose: Purpose,
+    pub purpose: ConnectionPurpose,
     /// The capabilities that both nodes have.
     pub capabilities: u64,
-    /// See [`Rank`].
-    pub standing: Standing,
+    /// The changing part of the precedence of the peer's cluster, see [`Rank`].
+    pub standing: RankFactors,
     /// The protocol version in use.
     pub version: u16,
     /// Whether the proof used a cookie that is not the first one of either side: a change of the cookie is in progress.
@@ -130,7 +130,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The precedence of its cluster.
+    /// The precedence of the peer's cluster.
     pub fn rank(&self) -> Rank {
         Rank { standing: self.standing, cluster: self.cluster }
     }
@@ -153,7 +153,7 @@ pub enum Progress {
 }
 
 #[derive(Debug)]
-enum Step {
+enum HandshakeStep {
     /// Waiting for the other side's HELLO.
     Hello,
     /// Both HELLOs are exchanged; waiting for the other side's proof.
@@ -168,14 +168,14 @@ enum Step {
 /// One side of a handshake.
 #[derive(Debug)]
 pub struct Handshake {
-    local: Local,
+    local: HandshakeIdentity,
     /// The name of the node that was dialled; `None` on the accepting side.
     dialled_name: Option<NodeName>,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     hello: Vec<u8>,
     partial: Vec<u8>,
     magic_seen: bool,
-    step: Step,
+    step: HandshakeStep,
     give_up_at: u64,
     /// The wall clock at the start.
     began_unix: u64,
@@ -185,9 +185,9 @@ pub struct Handshake {
 impl Handshake {
     /// Starts the handshake on the dialling side. The nonce must be cryptographically random.
     pub fn dial(
-        local: Local,
+        local: HandshakeIdentity,
         dialled_name: NodeName,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
         nonce: [u8; 32],
         now: Now,
         out: &mut Vec<u8>,
@@ -198,14 +198,14 @@ impl Handshake {
     }
 
     /// Starts the handshake on the accepting side.
-    pub fn accept(local: Local, nonce: [u8; 32], now: Now) -> Self {
-        Self::new(local, None, Purpose::Probe, nonce, now)
+    pub fn accept(local: HandshakeIdentity, nonce: [u8; 32], now: Now) -> Self {
+        Self::new(local, None, ConnectionPurpose::Probe, nonce, now)
     }
 
     fn new(
-        local: Local,
+        local: HandshakeIdentity,
         dialled_name: Option<NodeName>,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
         nonce: [u8; 32],
         now: Now,
     ) -> Self {
@@ -232,22 +232,22 @@ impl Handshake {
             hello,
             partial: Vec::new(),
             magic_seen: false,
-            step: Step::Hello,
+            step: HandshakeStep::Hello,
             give_up_at: now.at + TIME_LIMIT,
             began_unix: now.unix,
             binding: Vec::new(),
         }
     }
 
-    /// Binds the proofs to the TLS channel below, by its keying material. It differs for each channel, so a man in the
+    /// Binds the proofs to the underlying TLS channel by its keying material. That differs for each channel, so a man in the
     /// middle cannot relay proofs. To be called before the first [`Self::receive`].
-    pub fn bind(&mut self, material: &[u8]) {
+    pub fn bind_to_tls_channel(&mut self, material: &[u8]) {
         self.binding = material.to_vec();
     }
 
     /// Processes bytes from the socket. Appends the bytes to write to `out`.
     pub fn receive(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Progress {
-        if let Step::Over(cause) = self.step {
+        if let HandshakeStep::Over(cause) = self.step {
             return Progress::Close(cause);
         }
         let before = self.partial.len();
@@ -263,13 +263,13 @@ impl Handshake {
                 Ok(Some(peer)) => {
                     let used = fed - self.partial.len();
                     debug_assert!(before == 0 || used > 0);
-                    self.step = Step::Over(Cause::Closed);
+                    self.step = HandshakeStep::Over(Cause::Closed);
                     return Progress::Done { peer, used };
                 }
                 Ok(None) if fed < bytes.len() => {}
                 Ok(None) => return Progress::More,
                 Err(cause) => {
-                    self.step = Step::Over(cause);
+                    self.step = HandshakeStep::Over(cause);
                     self.partial = Vec::new();
                     return Progress::Close(cause);
                 }
@@ -279,16 +279,16 @@ impl Handshake {
 
     /// Ends a handshake that has exceeded its time limit. To be called when [`Self::wake_at`] has come.
     pub fn expire(&mut self, now: Now) -> Option<Cause> {
-        if now.at < self.give_up_at || matches!(self.step, Step::Over(_)) {
+        if now.at < self.give_up_at || matches!(self.step, HandshakeStep::Over(_)) {
             return None;
         }
-        self.step = Step::Over(Cause::TimedOut);
+        self.step = HandshakeStep::Over(Cause::TimedOut);
         Some(Cause::TimedOut)
     }
 
     /// The time at which [`Self::expire`] is to be called, by the clock of [`Now::at`].
     pub fn wake_at(&self) -> Option<u64> {
-        (!matches!(self.step, Step::Over(_))).then_some(self.give_up_at)
+        (!matches!(self.step, HandshakeStep::Over(_))).then_some(self.give_up_at)
     }
 
     /// Processes all complete messages in `partial`.
@@ -313,34 +313,37 @@ impl Handshake {
                 return Ok(None);
             }
             let message: Vec<u8> = self.partial.drain(..2 + length).skip(2).collect();
-            if let Some(peer) = self.message(message[0], &message[1..], out)? {
+            if let Some(peer) = self.handle_message(message[0], &message[1..], out)? {
                 return Ok(Some(peer));
             }
         }
     }
 
-    fn message(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
+    fn handle_message(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
         if kind == REFUSE {
             return Err(Cause::from_byte(Reader(body).byte().unwrap_or_default()));
         }
-        match std::mem::replace(&mut self.step, Step::Over(Cause::NotAPeer)) {
-            Step::Hello if kind == HELLO => {
-                let (peer, dialled_name) = self.read_hello(body).map_err(|cause| refuse(out, cause))?;
-                let transcript = self.transcript(body);
+        match std::mem::replace(&mut self.step, HandshakeStep::Over(Cause::NotAPeer)) {
+            HandshakeStep::Hello if kind == HELLO => {
+                let (peer, dialled_name) =
+                    self.read_hello(body).map_err(|cause| write_refusal(out, cause))?;
+                let transcript = self.transcript_hash(body);
                 if self.dialled_name.is_some() {
                     self.write_proof(&transcript, out);
                 } else {
                     self.write_hello(out);
                 }
-                self.step = Step::Proof { peer, dialled_name, transcript };
+                self.step = HandshakeStep::Proof { peer, dialled_name, transcript };
                 Ok(None)
             }
-            Step::Proof { peer, dialled_name, transcript }
+            HandshakeStep::Proof { peer, dialled_name, transcript }
                 if kind == PROOF && self.dialled_name.is_none() =>
             {
                 self.check_proof(body, peer, dialled_name.as_ref(), &transcript, out).map(Some)
             }
-            Step::Proof { peer, transcript, .. } if kind == ACCEPT && self.dialled_name.is_some() => {
+            HandshakeStep::Proof { peer, transcript, .. }
+                if kind == ACCEPT && self.dialled_name.is_some() =>
+            {
                 self.check_acceptance(body, peer, &transcript).map(Some)
             }
             _ => Err(Cause::NotAPeer),
@@ -349,14 +352,14 @@ impl Handshake {
 
     fn write_hello(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&MAGIC);
-        frame(out, HELLO, |out| out.extend_from_slice(&self.hello));
+        write_frame(out, HELLO, |out| out.extend_from_slice(&self.hello));
     }
 
     fn read_hello(&self, body: &[u8]) -> Result<(Peer, Option<NodeName>), Cause> {
         let (mut low, mut high, mut id, mut name, mut incarnation) = (None, None, None, None, None);
         let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) =
             (None, 0, false, None, None);
-        let (mut standing, mut age) = (Standing::default(), None);
+        let (mut standing, mut age) = (RankFactors::default(), None);
         let mut reader = Reader(body);
         while let Some((number, content)) = reader.field() {
             match number {
@@ -368,7 +371,7 @@ impl Handshake {
                 6 => cluster = ClusterId::decode(content),
                 7 => capabilities = as_u64(content).unwrap_or(0),
                 8 => nonce = content.len() == 32,
-                9 => purpose = as_u64(content).and_then(Purpose::decode),
+                9 => purpose = as_u64(content).and_then(ConnectionPurpose::decode),
                 10 => dialled_name = read_name(content),
                 11 => standing.is_blank = as_u64(content) == Some(1),
                 12 => standing.stays_out = as_u64(content) == Some(1),
@@ -405,7 +408,7 @@ impl Handshake {
         Ok((peer, dialled_name))
     }
 
-    fn transcript(&self, other: &[u8]) -> [u8; 32] {
+    fn transcript_hash(&self, other: &[u8]) -> [u8; 32] {
         let (dialler, acceptor) = if self.dialled_name.is_some() {
             (self.hello.as_slice(), other)
         } else {
@@ -424,7 +427,7 @@ impl Handshake {
     }
 
     fn write_proof(&self, transcript: &[u8; 32], out: &mut Vec<u8>) {
-        frame(out, PROOF, |out| {
+        write_frame(out, PROOF, |out| {
             for cookie in self.cookies() {
                 put(out, 1, &mac(cookie, b"dialler", transcript).finalize().into_bytes());
             }
@@ -450,12 +453,12 @@ impl Handshake {
                 .position(|cookie| mac(cookie, b"dialler", transcript).verify_slice(proof).is_ok());
             if let Some(index) = fits {
                 // A probe may reach a node of any name.
-                let sought = peer.purpose != Purpose::Probe;
+                let sought = peer.purpose != ConnectionPurpose::Probe;
                 if sought && dialled_name.is_some_and(|dialled_name| *dialled_name != self.local.name) {
-                    return Err(refuse(out, Cause::NameMismatch));
+                    return Err(write_refusal(out, Cause::NameMismatch));
                 }
                 let cookie = self.local.cookies[index].as_slice();
-                frame(out, ACCEPT, |out| {
+                write_frame(out, ACCEPT, |out| {
                     put(out, 1, &mac(cookie, b"acceptor", transcript).finalize().into_bytes());
                     put_u64(out, 2, shown);
                 });
@@ -464,7 +467,7 @@ impl Handshake {
             }
             shown += 1;
         }
-        Err(refuse(out, Cause::BadCookie))
+        Err(write_refusal(out, Cause::BadCookie))
     }
 
     fn check_acceptance(&self, body: &[u8], mut peer: Peer, transcript: &[u8; 32]) -> Result<Peer, Cause> {
@@ -480,7 +483,7 @@ impl Handshake {
         let (Some(proof), Some(index)) = (proof, index) else { return Err(Cause::NotAPeer) };
         let cookie = self.cookies().nth(index).ok_or(Cause::BadCookie)?;
         mac(cookie, b"acceptor", transcript).verify_slice(proof).map_err(|_| Cause::BadCookie)?;
-        if self.purpose != Purpose::Probe
+        if self.purpose != ConnectionPurpose::Probe
             && self.dialled_name.as_ref().is_some_and(|dialled_name| *dialled_name != peer.name)
         {
             return Err(Cause::NameMismatch);
@@ -505,7 +508,7 @@ fn mac(cookie: &[u8], role: &[u8], transcript: &[u8; 32]) -> Hmac<Sha256> {
     mac
 }
 
-fn frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
+fn write_frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     let at = out.len();
     out.extend_from_slice(&[0, 0, kind]);
     body(out);
@@ -513,12 +516,12 @@ fn frame(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out[at..at + 2].copy_from_slice(&length.to_be_bytes());
 }
 
-fn refuse(out: &mut Vec<u8>, cause: Cause) -> Cause {
+fn write_refusal(out: &mut Vec<u8>, cause: Cause) -> Cause {
     // The acceptor's first bytes must be the magic, also in a refusal.
     if out.is_empty() && cause != Cause::BadCookie && cause != Cause::NameMismatch {
         out.extend_from_slice(&MAGIC);
     }
-    frame(out, REFUSE, |out| put_cause(out, cause));
+    write_frame(out, REFUSE, |out| put_cause(out, cause));
     cause
 }
 

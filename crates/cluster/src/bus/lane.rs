@@ -29,9 +29,9 @@ const RESUME: u8 = 1;
 const START: u8 = 2;
 
 const HEADER: usize = 5;
-/// Capacity that the empty buffer of a partly received frame keeps. Each shard has a lane from each peer.
+/// Maximum capacity that the buffer for partial frames keeps while it is empty. Each shard has a lane from each peer.
 const CAPACITY_KEPT: usize = 256 * 1024;
-/// Received bytes after which an acknowledgement is sent at once.
+/// Number of received bytes after which an acknowledgement is sent at once.
 const ACK_AFTER_BYTES: usize = 32 * 1024;
 /// Delay of the acknowledgement of a received frame, in milliseconds.
 const ACK_AFTER: u64 = 20;
@@ -39,8 +39,8 @@ const ACK_AFTER: u64 = 20;
 /// The limits of a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum size of the outgoing frames kept. [`Lane::push`] refuses a frame beyond it, except while a quarter of it
-    /// is free: then a frame of any length is accepted.
+    /// Maximum total size of the buffered outgoing frames. [`Lane::push`] refuses a frame that exceeds it, except while a
+    /// quarter of the buffer is free: then a frame of any length is accepted.
     pub buffer_bytes_max: usize,
     /// Maximum length of a frame (kind and body), in either direction.
     pub frame_bytes_max: usize,
@@ -63,34 +63,34 @@ pub enum LaneError {
 
 /// The lane has no capacity for the frame. It was not accepted, and is counted in [`Stats::refused`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Full;
+pub struct LaneFull;
 
 /// The state of the other end when a connection resumes the lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Resumed {
-    /// The other end is a new one: it has received nothing of what was sent before.
+pub struct ResumeInfo {
+    /// True if the other end of the lane is new: it has received none of the earlier frames.
     pub fresh: bool,
     /// Number of own frames dropped because the other end is new.
     pub lost: u64,
 }
 
-/// A numbered frame that has partly arrived.
+/// A numbered frame that has arrived only in part.
 #[derive(Debug, Clone, Copy)]
-pub struct Begun<'a> {
-    /// Its kind.
+pub struct PartialFrame<'a> {
+    /// The kind of the frame.
     pub kind: u8,
-    /// The length of its whole body.
+    /// The length of the whole body of the frame.
     pub length: usize,
-    /// The beginning of its body.
+    /// The part of the body that has arrived.
     pub body: &'a [u8],
 }
 
 /// The receiver of incoming frames.
-pub trait Sink {
-    /// A numbered frame: in order, and exactly once.
+pub trait FrameSink {
+    /// Receives a numbered frame. Frames arrive in order, and exactly once.
     fn frame(&mut self, kind: u8, body: &[u8]);
     /// The connection is ready in this direction. Called before its first frame.
-    fn resumed(&mut self, resumed: Resumed) {
+    fn resumed(&mut self, resumed: ResumeInfo) {
         let _ = resumed;
     }
 }
@@ -104,7 +104,7 @@ pub struct Stats {
     pub refused: u64,
     /// Frames dropped because the other end has been replaced.
     pub lost: u64,
-    /// Frames of the other end that it dropped before they arrived.
+    /// Frames that the other end has dropped before they arrived here.
     pub missed: u64,
     /// Frames passed to the [`Sink`].
     pub received: u64,
@@ -113,7 +113,7 @@ pub struct Stats {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Connection {
+enum ConnectionState {
     Down,
     /// The other side's [`RESUME`] has not arrived yet; frames wait.
     Resuming,
@@ -124,12 +124,12 @@ enum Connection {
 #[derive(Debug)]
 pub struct Lane {
     limits: Limits,
-    /// Identifies this end. A new value makes the other side drop its state.
+    /// Identifies this end of the lane. A new value makes the other side drop its state.
     epoch: u64,
     peer_epoch: Option<u64>,
     /// The incarnation of the peer that the frames are for.
     peer_incarnation: Incarnation,
-    connection: Connection,
+    connection: ConnectionState,
     /// The bytes to write first on this connection.
     greeting: Vec<u8>,
     greeting_written: usize,
@@ -138,7 +138,7 @@ pub struct Lane {
     buffer: FrameQueue,
     start: u64,
     written: u64,
-    /// Start of the frame that `written` lies in, or `written` itself between two frames.
+    /// The start of the frame that is partly written to the socket. Equal to `written` if no frame is partly written.
     edge: u64,
     /// The acknowledgement that waits or is being written.
     ack: Vec<u8>,
@@ -167,7 +167,7 @@ impl Lane {
             epoch,
             peer_epoch: None,
             peer_incarnation: 0,
-            connection: Connection::Down,
+            connection: ConnectionState::Down,
             greeting: Vec::new(),
             greeting_written: 0,
             buffer: FrameQueue::default(),
@@ -190,15 +190,15 @@ impl Lane {
 
     /// A connection is established and its handshake is complete.
     pub fn connected(&mut self) {
-        self.connection = Connection::Resuming;
+        self.connection = ConnectionState::Resuming;
         self.started = false;
         self.partial.clear();
         self.greeting.clear();
         self.greeting_written = 0;
-        self.rewind();
+        self.rewind_to_unacknowledged();
         self.stats.connections += 1;
         let mut greeting = std::mem::take(&mut self.greeting);
-        header(&mut greeting, RESUME, 24);
+        write_header(&mut greeting, RESUME, 24);
         greeting.extend_from_slice(&self.epoch.to_be_bytes());
         greeting.extend_from_slice(&self.peer_epoch.unwrap_or(0).to_be_bytes());
         greeting.extend_from_slice(&self.received.to_be_bytes());
@@ -208,7 +208,7 @@ impl Lane {
     /// Reports the current incarnation of the peer. If it is newer than the known one (`Greater`), the frames for the
     /// old process are dropped and its connection counts as lost and must be closed; frames pushed from now on are for
     /// the new process. If it is older (`Less`), the report is outdated.
-    pub fn renew(&mut self, incarnation: Incarnation) -> Ordering {
+    pub fn update_peer_incarnation(&mut self, incarnation: Incarnation) -> Ordering {
         let order = incarnation.cmp(&self.peer_incarnation);
         if order == Ordering::Greater {
             self.peer_incarnation = incarnation;
@@ -221,14 +221,14 @@ impl Lane {
 
     /// The connection is lost. Frames can still be pushed while there is capacity.
     pub fn disconnected(&mut self) {
-        self.connection = Connection::Down;
+        self.connection = ConnectionState::Down;
         self.partial = Vec::new();
-        self.rewind();
+        self.rewind_to_unacknowledged();
     }
 
     /// Sends all frames without an acknowledgement again on the next connection. The acknowledgement is dropped, since
     /// [`RESUME`] replaces it.
-    fn rewind(&mut self) {
+    fn rewind_to_unacknowledged(&mut self) {
         self.written = self.start;
         self.edge = self.start;
         self.ack.clear();
@@ -238,7 +238,7 @@ impl Lane {
 
     /// Whether the connection is ready for frames.
     pub fn is_up(&self) -> bool {
-        self.connection == Connection::Up
+        self.connection == ConnectionState::Up
     }
 
     /// Number of bytes that [`Self::push`] still accepts.
@@ -252,16 +252,16 @@ impl Lane {
     }
 
     /// Number of frames that are not acknowledged yet.
-    pub fn waiting(&self) -> u64 {
+    pub fn unacknowledged_frames(&self) -> u64 {
         self.next - self.first
     }
 
     /// Number of pushed frames that are acknowledged or dropped. Equal to [`Stats::pushed`] if nothing is outstanding.
-    pub fn done(&self) -> u64 {
-        self.stats.pushed - self.waiting()
+    pub fn finished_frames(&self) -> u64 {
+        self.stats.pushed - self.unacknowledged_frames()
     }
 
-    /// The counters.
+    /// The frame and connection counters of this lane.
     pub fn stats(&self) -> Stats {
         self.stats
     }
@@ -273,12 +273,12 @@ impl Lane {
     }
 
     /// Queues a frame, if there is capacity for it; see [`Limits`].
-    pub fn push(&mut self, kind: u8, body: &[u8]) -> Result<(), Full> {
+    pub fn push(&mut self, kind: u8, body: &[u8]) -> Result<(), LaneFull> {
         self.push_with(kind, body.len(), |out| out.extend_from_slice(body))
     }
 
     /// Like [`Self::push`], for a body in two pieces.
-    pub fn push_pieces(&mut self, kind: u8, body: [&[u8]; 2]) -> Result<(), Full> {
+    pub fn push_pieces(&mut self, kind: u8, body: [&[u8]; 2]) -> Result<(), LaneFull> {
         let length = body.iter().map(|piece| piece.len()).sum();
         self.push_with(kind, length, |out| body.iter().for_each(|piece| out.extend_from_slice(piece)))
     }
@@ -289,11 +289,11 @@ impl Lane {
         kind: u8,
         length: usize,
         write: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<(), Full> {
+    ) -> Result<(), LaneFull> {
         self.admit(kind, length)?;
         let out = self.buffer.buffer_for(HEADER + length);
         let at = out.len();
-        header(out, kind, 0);
+        write_header(out, kind, 0);
         write(out);
         let written = u32::try_from(out.len() - at - 4).unwrap_or(u32::MAX);
         debug_assert!(written as usize <= length + 1, "the body does not exceed the announced length");
@@ -302,11 +302,11 @@ impl Lane {
     }
 
     /// Like [`Self::push`], for a body whose `tail` is not copied. The lane holds it until the frame is acknowledged.
-    pub fn push_shared(&mut self, kind: u8, head: &[u8], tail: Bytes) -> Result<(), Full> {
+    pub fn push_shared(&mut self, kind: u8, head: &[u8], tail: Bytes) -> Result<(), LaneFull> {
         let length = head.len() + tail.len();
         self.admit(kind, length)?;
         let out = self.buffer.buffer_for(HEADER + head.len());
-        header(out, kind, length as u32);
+        write_header(out, kind, length as u32);
         out.extend_from_slice(head);
         self.buffer.close_chunk(tail);
         Ok(())
@@ -314,11 +314,11 @@ impl Lane {
 
     /// Counts a frame that is about to be queued, or refuses it.
     #[inline]
-    fn admit(&mut self, kind: u8, length: usize) -> Result<(), Full> {
+    fn admit(&mut self, kind: u8, length: usize) -> Result<(), LaneFull> {
         debug_assert!(kind >= KIND_MIN, "lower kinds are reserved for the lane");
         if !self.has_capacity_for(length) || length >= self.limits.frame_bytes_max {
             self.stats.refused += 1;
-            return Err(Full);
+            return Err(LaneFull);
         }
         self.next += 1;
         self.stats.pushed += 1;
@@ -328,11 +328,11 @@ impl Lane {
     /// Drops the oldest frame to free space while there is no connection, and returns its kind. The other side counts it in
     /// [`Stats::missed`] unless it has received it.
     pub fn drop_oldest(&mut self) -> Option<u8> {
-        let (kind, _) = self.frames().next().filter(|_| self.connection == Connection::Down)?;
-        self.start = self.buffer.end_of(self.start);
+        let (kind, _) = self.frames().next().filter(|_| self.connection == ConnectionState::Down)?;
+        self.start = self.buffer.frame_end(self.start);
         self.first += 1;
         self.buffer.drop_before(self.start);
-        self.rewind();
+        self.rewind_to_unacknowledged();
         Some(kind)
     }
 
@@ -345,20 +345,20 @@ impl Lane {
     /// The next bytes for the socket. The caller reports with [`Self::wrote`] how many were written, before any other
     /// call, and then asks again.
     pub fn to_write(&self) -> &[u8] {
-        self.pieces().next().unwrap_or_default()
+        self.pieces_to_write().next().unwrap_or_default()
     }
 
-    /// Like [`Self::to_write`], with the pieces that may follow in the same write.
-    pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+    /// Like [`Self::to_write`], but returns all pieces that may go into one vectored write.
+    pub fn pieces_to_write(&self) -> impl Iterator<Item = &[u8]> {
         let (own, end) = match self.connection {
-            Connection::Down => (None, 0),
+            ConnectionState::Down => (None, 0),
             _ if self.greeting_written < self.greeting.len() => {
                 (Some(&self.greeting[self.greeting_written..]), 0)
             }
-            Connection::Resuming => (None, 0),
-            Connection::Up if self.is_writing_ack() => (Some(&self.ack[self.ack_written..]), 0),
-            Connection::Up if !self.ack.is_empty() => (None, self.buffer.end_of(self.edge)),
-            Connection::Up => (None, self.buffer.end()),
+            ConnectionState::Resuming => (None, 0),
+            ConnectionState::Up if self.is_writing_ack() => (Some(&self.ack[self.ack_written..]), 0),
+            ConnectionState::Up if !self.ack.is_empty() => (None, self.buffer.frame_end(self.edge)),
+            ConnectionState::Up => (None, self.buffer.end()),
         };
         own.into_iter().chain(self.buffer.pieces(self.written..end))
     }
@@ -367,7 +367,7 @@ impl Lane {
     #[inline]
     pub fn has_output(&self) -> bool {
         (self.is_up() && (self.written < self.buffer.end() || !self.ack.is_empty()))
-            || (self.connection != Connection::Down && self.greeting_written < self.greeting.len())
+            || (self.connection != ConnectionState::Down && self.greeting_written < self.greeting.len())
     }
 
     /// Whether the acknowledgement is to be written now: there is one, and no frame is partly written.
@@ -375,22 +375,23 @@ impl Lane {
         !self.ack.is_empty() && self.written == self.edge
     }
 
-    /// Number of bytes held of a partly received frame.
-    pub fn unfinished(&self) -> usize {
+    /// Number of bytes that are buffered of a partly received frame.
+    pub fn partial_frame_bytes(&self) -> usize {
         self.partial.len()
     }
 
-    /// The partly received frame. The caller may read its rest into another buffer, and then call [`Self::complete_begun`].
-    pub fn begun(&self) -> Option<Begun<'_>> {
+    /// The partly received frame. The caller may read its rest into another buffer, and then call
+    /// [`Self::complete_partial_frame`].
+    pub fn partial_frame(&self) -> Option<PartialFrame<'_>> {
         let (&[length @ .., kind], body) = self.partial.split_first_chunk::<HEADER>()?;
         let length = (u32::from_be_bytes(length) as usize).checked_sub(1)?;
-        (kind >= KIND_MIN && self.is_up() && self.started).then_some(Begun { kind, length, body })
+        (kind >= KIND_MIN && self.is_up() && self.started).then_some(PartialFrame { kind, length, body })
     }
 
-    /// Counts the frame of [`Self::begun`] as received. `take` gets the beginning of its body. [`Self::receive`] has to follow,
-    /// with the bytes behind the frame.
-    pub fn complete_begun(&mut self, now: Now, take: impl FnOnce(&[u8])) {
-        let Some(Begun { length, body, .. }) = self.begun() else { return };
+    /// Counts the frame of [`Self::partial_frame`] as received. `take` gets the beginning of its body. [`Self::receive`] has
+    /// to follow, with the bytes after the frame.
+    pub fn complete_partial_frame(&mut self, now: Now, take: impl FnOnce(&[u8])) {
+        let Some(PartialFrame { length, body, .. }) = self.partial_frame() else { return };
         take(body);
         self.partial.clear();
         self.count_received(HEADER + length, now);
@@ -422,7 +423,7 @@ impl Lane {
             self.edge = self.written;
         }
         while self.edge < self.written {
-            let end = self.buffer.end_of(self.edge);
+            let end = self.buffer.frame_end(self.edge);
             if end > self.written {
                 break;
             }
@@ -434,17 +435,17 @@ impl Lane {
     ///
     /// # Errors
     /// The connection must be closed, and [`Self::disconnected`] must still be called.
-    pub fn receive(&mut self, bytes: &[u8], now: Now, sink: &mut impl Sink) -> Result<(), LaneError> {
+    pub fn receive(&mut self, bytes: &[u8], now: Now, sink: &mut impl FrameSink) -> Result<(), LaneError> {
         let mut input = bytes;
         if !self.partial.is_empty() {
-            input = self.complete_partial(input, now, sink)?;
+            input = self.receive_rest_of_frame(input, now, sink)?;
         }
         while let Some(length) = self.frame_length(input)? {
             if input.len() < length {
                 break;
             }
             let (frame, rest) = input.split_at(length);
-            self.frame(frame, now, sink)?;
+            self.handle_frame(frame, now, sink)?;
             input = rest;
         }
         self.partial.extend_from_slice(input);
@@ -474,20 +475,20 @@ impl Lane {
             return;
         }
         self.unacknowledged_bytes = 0;
-        if self.connection == Connection::Up && self.acknowledged < self.received {
+        if self.connection == ConnectionState::Up && self.acknowledged < self.received {
             self.acknowledged = self.received;
             self.ack.clear();
-            header(&mut self.ack, ACK, 8);
+            write_header(&mut self.ack, ACK, 8);
             self.ack.extend_from_slice(&self.received.to_be_bytes());
         }
     }
 
     /// Completes a partly received frame. Returns the rest of the input.
-    fn complete_partial<'a>(
+    fn receive_rest_of_frame<'a>(
         &mut self,
         mut input: &'a [u8],
         now: Now,
-        sink: &mut impl Sink,
+        sink: &mut impl FrameSink,
     ) -> Result<&'a [u8], LaneError> {
         while self.partial.len() < 4 {
             let Some((byte, rest)) = input.split_first() else { return Ok(input) };
@@ -499,7 +500,7 @@ impl Lane {
         self.partial.extend_from_slice(&input[..missing]);
         if self.partial.len() == length {
             let frame = std::mem::take(&mut self.partial);
-            let result = self.frame(&frame, now, sink);
+            let result = self.handle_frame(&frame, now, sink);
             if frame.capacity() <= CAPACITY_KEPT {
                 self.partial = frame;
                 self.partial.clear();
@@ -521,26 +522,26 @@ impl Lane {
         Ok(Some(4 + length))
     }
 
-    fn frame(&mut self, frame: &[u8], now: Now, sink: &mut impl Sink) -> Result<(), LaneError> {
+    fn handle_frame(&mut self, frame: &[u8], now: Now, sink: &mut impl FrameSink) -> Result<(), LaneError> {
         let (kind, body) = (frame[4], &frame[HEADER..]);
         match (kind, self.connection) {
-            (RESUME, Connection::Resuming) => self.resume(body, sink),
-            (START, Connection::Up) if !self.started => self.start(body),
-            (ACK, Connection::Up) => {
+            (RESUME, ConnectionState::Resuming) => self.handle_resume(body, sink),
+            (START, ConnectionState::Up) if !self.started => self.handle_start(body),
+            (ACK, ConnectionState::Up) => {
                 let count = Reader(body).u64().ok_or(LaneError::Malformed)?;
                 if count > self.next {
                     return Err(LaneError::Malformed);
                 }
-                self.release(count);
+                self.drop_acknowledged(count);
                 Ok(())
             }
-            (KIND_MIN.., Connection::Up) if self.started => {
+            (KIND_MIN.., ConnectionState::Up) if self.started => {
                 self.count_received(frame.len(), now);
                 sink.frame(kind, body);
                 Ok(())
             }
             // A control frame of a later version: skipped and not counted.
-            (START..KIND_MIN, Connection::Up) if kind != START => Ok(()),
+            (START..KIND_MIN, ConnectionState::Up) if kind != START => Ok(()),
             _ => Err(LaneError::Malformed),
         }
     }
@@ -553,12 +554,12 @@ impl Lane {
         self.ack_at.get_or_insert(now.at + ACK_AFTER);
     }
 
-    fn resume(&mut self, body: &[u8], sink: &mut impl Sink) -> Result<(), LaneError> {
+    fn handle_resume(&mut self, body: &[u8], sink: &mut impl FrameSink) -> Result<(), LaneError> {
         let mut reader = Reader(body);
         let (Some(epoch), Some(known), Some(received)) = (reader.u64(), reader.u64(), reader.u64()) else {
             return Err(LaneError::Malformed);
         };
-        let mut resumed = Resumed { fresh: self.peer_epoch != Some(epoch), lost: 0 };
+        let mut resumed = ResumeInfo { fresh: self.peer_epoch != Some(epoch), lost: 0 };
         if resumed.fresh {
             if self.peer_epoch.is_some() {
                 resumed.lost = self.drop_frames();
@@ -567,7 +568,7 @@ impl Lane {
             self.received = 0;
             self.acknowledged = 0;
         }
-        // The count is valid only if it refers to this end.
+        // The peer's count of received frames is valid only if it refers to the current epoch of this end.
         if known == self.epoch {
             if received > self.next {
                 // The other side has received more than this end ever sent: the host was reset to an earlier snapshot.
@@ -576,13 +577,13 @@ impl Lane {
                 return Err(LaneError::Malformed);
             }
             self.edge = self.buffer.end();
-            self.release(received);
+            self.drop_acknowledged(received);
         }
         self.written = self.start;
         self.edge = self.start;
-        self.connection = Connection::Up;
+        self.connection = ConnectionState::Up;
         let first = self.first;
-        header(&mut self.greeting, START, 8);
+        write_header(&mut self.greeting, START, 8);
         self.greeting.extend_from_slice(&first.to_be_bytes());
         sink.resumed(resumed);
         Ok(())
@@ -593,13 +594,13 @@ impl Lane {
         let lost = self.next - self.first;
         self.stats.lost += lost;
         (self.written, self.edge) = (self.buffer.end(), self.buffer.end());
-        self.release(self.next);
+        self.drop_acknowledged(self.next);
         lost
     }
 
-    fn start(&mut self, body: &[u8]) -> Result<(), LaneError> {
+    fn handle_start(&mut self, body: &[u8]) -> Result<(), LaneError> {
         let first = Reader(body).u64().ok_or(LaneError::Malformed)?;
-        // A new end continues after the frames that were dropped; an old one never goes back.
+        // The peer may skip frames that it has dropped, but must never go back before frames that were received.
         if first < self.received {
             return Err(LaneError::Malformed);
         }
@@ -611,20 +612,20 @@ impl Lane {
     }
 
     /// Drops the written frames with numbers below `count`.
-    fn release(&mut self, count: u64) {
+    fn drop_acknowledged(&mut self, count: u64) {
         if count == self.next && self.edge == self.buffer.end() {
             // The common case, without a scan of the frames.
             (self.start, self.first) = (self.edge, count);
         }
         while self.start < self.edge && self.first < count {
-            self.start = self.buffer.end_of(self.start);
+            self.start = self.buffer.frame_end(self.start);
             self.first += 1;
         }
         self.buffer.drop_before(self.start);
     }
 }
 
-fn header(out: &mut Vec<u8>, kind: u8, length: u32) {
+fn write_header(out: &mut Vec<u8>, kind: u8, length: u32) {
     out.extend_from_slice(&(length + 1).to_be_bytes());
     out.push(kind);
 }

@@ -24,12 +24,12 @@ pub enum Decision {
     Join(NodeName),
 }
 
-/// Decides what to do about the discovered nodes. The oldest cluster with data or a second member wins, and a tie goes
-/// to the smaller UUID; the node to join is the first of it by name. A node that must not join by discovery
-/// (`stays_out`) does nothing, and is not joined while it is alone.
-pub fn decide(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision {
-    let strangers = found.iter().filter(|c| c.rank.cluster != own.cluster && !c.rank.standing.stays_out);
-    let Some(oldest) = strangers.min_by_key(|c| (c.rank.order(), &c.name)) else {
+/// Decides what to do about the discovered nodes. The oldest cluster with data or a second member wins, and a tie goes to
+/// the smaller UUID; the node to join is its first node by name. A node that must not join by discovery (`stays_out`) does
+/// nothing, and is not joined while it is alone.
+pub fn decide_join(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision {
+    let unverified = found.iter().filter(|c| c.rank.cluster != own.cluster && !c.rank.standing.stays_out);
+    let Some(oldest) = unverified.min_by_key(|c| (c.rank.sort_key(), &c.name)) else {
         return Decision::Stay;
     };
     if stays_out {
@@ -41,8 +41,9 @@ pub fn decide(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision {
     }
 }
 
-/// Decides for a node that has to fill a [`crate::Vacancy`]: it joins that cluster and no other, whatever the ranks.
-pub fn decide_for_vacancy(cluster: ClusterId, found: &[Candidate]) -> Decision {
+/// Decides for a node that takes the place of a [`crate::ReplacedMember`]: it joins that cluster and no other, whatever the
+/// ranks.
+pub fn decide_replacement(cluster: ClusterId, found: &[Candidate]) -> Decision {
     let members = found.iter().filter(|candidate| candidate.rank.cluster == cluster);
     members.map(|member| &member.name).min().map_or(Decision::Stay, |name| Decision::Join(name.clone()))
 }
@@ -50,12 +51,12 @@ pub fn decide_for_vacancy(cluster: ClusterId, found: &[Candidate]) -> Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{NodeId, Standing};
+    use crate::id::{NodeId, RankFactors};
 
-    const BLANK: Standing = Standing { stays_out: false, is_blank: true, birth_shift: 0 };
+    const BLANK: RankFactors = RankFactors { stays_out: false, is_blank: true, birth_shift: 0 };
 
     fn cluster(born_at: u64, id: u8) -> Rank {
-        Rank { standing: Standing::default(), cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
+        Rank { standing: RankFactors::default(), cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
     }
 
     fn candidate(name: &str, born_at: u64, id: u8) -> Candidate {
@@ -67,21 +68,21 @@ mod tests {
         let found =
             [candidate("c@h", 5, 3), candidate("b@h", 5, 3), candidate("d@h", 5, 4), candidate("e@h", 9, 1)];
         let join_b = Decision::Join(NodeName::parse("b@h").expect("a name"));
-        assert_eq!(decide(cluster(7, 1), false, &found), join_b);
-        assert_eq!(decide(cluster(5, 4), false, &found), join_b);
-        assert_eq!(decide(cluster(5, 3), false, &found), Decision::Wait);
-        assert_eq!(decide(cluster(5, 3), false, &found[..2]), Decision::Stay);
-        assert_eq!(decide(cluster(7, 1), true, &found), Decision::Stay);
-        assert_eq!(decide(cluster(7, 1), false, &[]), Decision::Stay);
+        assert_eq!(decide_join(cluster(7, 1), false, &found), join_b);
+        assert_eq!(decide_join(cluster(5, 4), false, &found), join_b);
+        assert_eq!(decide_join(cluster(5, 3), false, &found), Decision::Wait);
+        assert_eq!(decide_join(cluster(5, 3), false, &found[..2]), Decision::Stay);
+        assert_eq!(decide_join(cluster(7, 1), true, &found), Decision::Stay);
+        assert_eq!(decide_join(cluster(7, 1), false, &[]), Decision::Stay);
     }
 
     #[test]
     fn a_node_without_data_never_wins_over_one_with_data() {
         // The clock of the empty node is an hour behind.
         let empty = Candidate { rank: Rank { standing: BLANK, ..cluster(1, 1) }, ..candidate("e@h", 1, 1) };
-        assert_eq!(decide(cluster(9, 2), false, &[empty]), Decision::Wait);
+        assert_eq!(decide_join(cluster(9, 2), false, &[empty]), Decision::Wait);
         let blank = Rank { standing: BLANK, ..cluster(1, 1) };
         let join = Decision::Join(NodeName::parse("c@h").expect("a name"));
-        assert_eq!(decide(blank, false, &[candidate("c@h", 9, 2)]), join);
+        assert_eq!(decide_join(blank, false, &[candidate("c@h", 9, 2)]), join);
     }
 }

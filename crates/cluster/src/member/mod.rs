@@ -14,9 +14,10 @@ use crate::name::NodeName;
 use crate::replica::Stamp;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
-/// Maximum number of records of cleaned members. The one absent for longest is dropped first.
+/// Maximum number of records of members that `autoclean` has removed. The member that is absent for longest is dropped
+/// first.
 pub const CLEANED_MAX: usize = 256;
-/// Maximum number of final records.
+/// Maximum number of tombstones: records of members that have left, were forced out, or were replaced.
 pub const TOMBSTONES_MAX: usize = 1_024;
 
 /// The relation of an identity to the cluster.
@@ -48,7 +49,7 @@ impl State {
             3 => Self::Left,
             4 => Self::ForcedOut,
             5 => Self::Replaced,
-            // A later version may add states. The identity takes part in those.
+            // A later version may add states. A node in an unknown state counts as a member.
             _ => Self::Member,
         }
     }
@@ -57,11 +58,11 @@ impl State {
 /// The record of one identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The identity.
+    /// The identity of the node.
     pub id: NodeId,
-    /// Its name. The host part is the address to dial.
+    /// The name of the node. The host part is the address to dial.
     pub name: NodeName,
-    /// Its relation to the cluster.
+    /// The membership state of the node.
     pub state: State,
     /// Time of the last change of `state`, in milliseconds since 1970.
     pub since: u64,
@@ -70,7 +71,7 @@ pub struct Member {
 }
 
 impl Member {
-    fn rank(&self) -> (bool, Stamp, State) {
+    fn merge_precedence(&self) -> (bool, Stamp, State) {
         (self.state.is_final(), self.stamp, self.state)
     }
 
@@ -104,20 +105,20 @@ impl Member {
 pub(crate) struct Members(BTreeMap<NodeId, Member>);
 
 impl Members {
-    /// Stores a record if it takes precedence over the one held. Returns the change.
-    pub fn merge(&mut self, record: Member) -> Option<Change> {
-        if !self.takes(&record) {
+    /// Stores a record if it takes precedence over the stored record of that node. Returns the change.
+    pub fn merge(&mut self, record: Member) -> Option<MemberChange> {
+        if !self.would_accept(&record) {
             return None;
         }
         let before = self.0.get(&record.id).cloned();
         self.0.insert(record.id, record.clone());
         self.forget_oldest();
-        Some(Change { before, record })
+        Some(MemberChange { before, record })
     }
 
     /// Whether [`Self::merge`] would store that record.
-    pub fn takes(&self, record: &Member) -> bool {
-        self.find(record.id).is_none_or(|held| held.rank() < record.rank())
+    pub fn would_accept(&self, record: &Member) -> bool {
+        self.find(record.id).is_none_or(|held| held.merge_precedence() < record.merge_precedence())
     }
 
     fn forget_oldest(&mut self) {
@@ -174,7 +175,7 @@ impl Members {
 
 /// A record that [`Members::merge`] has stored, and its predecessor.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct MemberChange {
     pub before: Option<Member>,
     pub record: Member,
 }

@@ -83,12 +83,12 @@ impl Swim {
         }
     }
 
-    /// Whether that node has responded to a probe of any member recently; `None` if it never has.
+    /// Whether that node has recently responded to a probe of any member; `None` if it has never responded.
     pub fn alive(&self, id: NodeId) -> Option<bool> {
         self.alive.get(&id).copied()
     }
 
-    /// Announces this node to a newly linked one. Appends the messages to send to `out`.
+    /// Announces this node to a newly linked peer. Appends the messages to send to `out`.
     pub fn announce_to(
         &mut self,
         id: NodeId,
@@ -146,7 +146,7 @@ fn config() -> Config {
         num_indirect_probes: const { NonZeroUsize::new(3).expect("three") },
         max_transmissions: const { NonZeroU8::new(8).expect("eight") },
         suspect_to_down_after: Duration::from_millis(1_000),
-        // A node that was down reconnects by its link long before this.
+        // A node that was down reconnects through its link long before this time has passed.
         remove_down_after: Some(Duration::from_secs(60)),
         max_packet_size: const { NonZeroUsize::new(1_400).expect("a packet") },
         notify_down_members: true,
@@ -163,15 +163,15 @@ fn config() -> Config {
 struct Codec;
 
 #[derive(Debug)]
-struct Malformed;
+struct MalformedSwimMessage;
 
-impl std::fmt::Display for Malformed {
+impl std::fmt::Display for MalformedSwimMessage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("not a message of the failure detector")
     }
 }
 
-impl std::error::Error for Malformed {}
+impl std::error::Error for MalformedSwimMessage {}
 
 const IDENTITY_BYTES: usize = 26;
 
@@ -181,9 +181,9 @@ fn put_identity(identity: &SwimIdentity, buf: &mut impl BufMut) {
     buf.put_u16(identity.bump);
 }
 
-fn read_identity(buf: &mut impl Buf) -> Result<SwimIdentity, Malformed> {
+fn read_identity(buf: &mut impl Buf) -> Result<SwimIdentity, MalformedSwimMessage> {
     if buf.remaining() < IDENTITY_BYTES {
-        return Err(Malformed);
+        return Err(MalformedSwimMessage);
     }
     let mut id = [0; 16];
     buf.copy_to_slice(&mut id);
@@ -191,15 +191,15 @@ fn read_identity(buf: &mut impl Buf) -> Result<SwimIdentity, Malformed> {
 }
 
 impl foca::Codec<SwimIdentity> for Codec {
-    type Error = Malformed;
+    type Error = MalformedSwimMessage;
 
     fn encode_header(
         &mut self,
         header: &Header<SwimIdentity>,
         mut buf: impl BufMut,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), MalformedSwimMessage> {
         if buf.remaining_mut() < 3 * IDENTITY_BYTES + 4 {
-            return Err(Malformed);
+            return Err(MalformedSwimMessage);
         }
         put_identity(&header.src, &mut buf);
         buf.put_u16(header.src_incarnation);
@@ -225,12 +225,13 @@ impl foca::Codec<SwimIdentity> for Codec {
         Ok(())
     }
 
-    fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<SwimIdentity>, Malformed> {
+    fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<SwimIdentity>, MalformedSwimMessage> {
         let src = read_identity(&mut buf)?;
-        let src_incarnation = if buf.remaining() >= 2 { buf.get_u16() } else { return Err(Malformed) };
+        let src_incarnation =
+            if buf.remaining() >= 2 { buf.get_u16() } else { return Err(MalformedSwimMessage) };
         let dst = read_identity(&mut buf)?;
         if buf.remaining() < 2 {
-            return Err(Malformed);
+            return Err(MalformedSwimMessage);
         }
         let (number, probe_number) = (buf.get_u8(), buf.get_u8());
         let message = match number {
@@ -245,7 +246,7 @@ impl foca::Codec<SwimIdentity> for Codec {
             9 => Message::Gossip,
             10 => Message::Broadcast,
             11 => Message::TurnUndead,
-            _ => return Err(Malformed),
+            _ => return Err(MalformedSwimMessage),
         };
         Ok(Header { src, src_incarnation, dst, message })
     }
@@ -254,9 +255,9 @@ impl foca::Codec<SwimIdentity> for Codec {
         &mut self,
         member: &foca::Member<SwimIdentity>,
         mut buf: impl BufMut,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), MalformedSwimMessage> {
         if buf.remaining_mut() < IDENTITY_BYTES + 3 {
-            return Err(Malformed);
+            return Err(MalformedSwimMessage);
         }
         put_identity(member.id(), &mut buf);
         buf.put_u16(member.incarnation());
@@ -268,17 +269,20 @@ impl foca::Codec<SwimIdentity> for Codec {
         Ok(())
     }
 
-    fn decode_member(&mut self, mut buf: impl Buf) -> Result<foca::Member<SwimIdentity>, Malformed> {
+    fn decode_member(
+        &mut self,
+        mut buf: impl Buf,
+    ) -> Result<foca::Member<SwimIdentity>, MalformedSwimMessage> {
         let identity = read_identity(&mut buf)?;
         if buf.remaining() < 3 {
-            return Err(Malformed);
+            return Err(MalformedSwimMessage);
         }
         let incarnation = buf.get_u16();
         let state = match buf.get_u8() {
             1 => State::Alive,
             2 => State::Suspect,
             3 => State::Down,
-            _ => return Err(Malformed),
+            _ => return Err(MalformedSwimMessage),
         };
         Ok(foca::Member::new(identity, incarnation, state))
     }

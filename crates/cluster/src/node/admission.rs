@@ -5,18 +5,18 @@ use super::*;
 use crate::bus::handshake;
 use crate::wire::put;
 
-/// Time for which a grant is valid, in milliseconds. Meanwhile this node neither joins nor leaves.
+/// Milliseconds for which a permission to join is valid. Meanwhile this node neither joins nor leaves a cluster.
 const GRANT_LIMIT: u64 = 15_000;
 /// Time limit for finding out whether the member that has the joiner's name is alive, in milliseconds. Members send
 /// something every 600 ms, and a joiner gives up after 5 s.
 const NAME_CONFLICT_LIMIT: u64 = 3_500;
 
-/// A joiner whose name belongs to a member that counts as running but may just have died.
+/// A joining node whose name belongs to a member that counts as running, but may just have died.
 #[derive(Debug)]
 pub(crate) struct NameConflict {
     holder: NodeId,
     is_dry_run: bool,
-    /// The time of the request. A member heard after it is alive.
+    /// The time of the join request. A member that is heard after this time is alive.
     pub since: u64,
 }
 
@@ -57,13 +57,13 @@ impl Node {
         if self.is_cluster_peer(from) {
             return Err(Cause::AlreadyInCluster);
         }
-        // A second member would make this node a cluster of its own.
-        if self.vacancy().is_some() {
+        // This node has to rejoin the cluster of a replaced member. Admitting a member would make it a cluster of its own.
+        if self.replaced_member().is_some() {
             return Err(Cause::JoinInProgress);
         }
         match &self.phase {
             // If two nodes join each other, the one with the smaller identity joins. Both sides decide alike.
-            Phase::Joining(join)
+            MembershipPhase::Joining(join)
                 if join.target == *name
                     && matches!(join.step, JoinStep::Connect | JoinStep::Requested(_)) =>
             {
@@ -72,7 +72,7 @@ impl Node {
                 }
                 self.end_join(Outcome::Failed(Cause::JoinInProgress), fx);
             }
-            Phase::Stable => {}
+            MembershipPhase::Stable => {}
             _ => return Err(Cause::JoinInProgress),
         }
         self.name_is_free(from, name)
@@ -107,8 +107,8 @@ impl Node {
         }
     }
 
-    /// Another process answers at a member's address. If that member has no link, its process has ended.
-    pub(super) fn note_taken_address(&mut self, by: &handshake::Peer, fx: &mut dyn Effects) {
+    /// Handles another process that answers at a member's address. If that member has no link, its process has ended.
+    pub(super) fn handle_reused_address(&mut self, by: &handshake::Peer, fx: &mut dyn Effects) {
         let holder = self.local.members.named(&by.name).map(|m| m.id).filter(|id| *id != by.id);
         let has_ended = |id: &NodeId| self.peers.get(id).is_some_and(|p| p.running && p.link.is_none());
         if let Some(id) = holder.filter(has_ended) {
@@ -118,12 +118,12 @@ impl Node {
 
     pub(super) fn handle_join_commit(&mut self, from: NodeId, fx: &mut dyn Effects) {
         let Some(name) = self.peers.get(&from).map(|peer| peer.name.clone()) else { return };
-        // The joiner has wiped its data for this, so an expired grant is no reason to refuse it.
+        // The joining node has already wiped its data, so an expired grant is no reason to refuse it.
         let is_ready = match &self.phase {
-            Phase::Stable => self.vacancy().is_none(),
+            MembershipPhase::Stable => self.replaced_member().is_none(),
             // A member that asks again has not received the confirmation.
-            Phase::Joining(_) => self.local.members.is_member(from),
-            Phase::Wiping(_) | Phase::Leaving(..) => false,
+            MembershipPhase::Joining(_) => self.local.members.is_member(from),
+            MembershipPhase::Wiping(_) | MembershipPhase::Leaving(..) => false,
         };
         let refused =
             if is_ready { self.name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
@@ -132,16 +132,16 @@ impl Node {
         }
         self.join_grants.remove(&name);
         if let Some(holder) = self.local.members.named(&name).filter(|holder| holder.id != from).cloned() {
-            self.write_member(holder, State::Replaced, None, fx);
+            self.set_member_state(holder, State::Replaced, None, fx);
         }
         let cluster = self.local.cluster;
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.cluster = cluster;
         }
         let record = Member { id: from, name, state: State::Member, since: 0, stamp: Stamp::default() };
-        self.write_member(record, State::Member, None, fx);
+        self.set_member_state(record, State::Member, None, fx);
         let mut body = Vec::new();
-        self.write_members(&mut body);
+        self.encode_members(&mut body);
         let _ = self.send(from, frame::JOINED, &body);
     }
 }

@@ -2,11 +2,11 @@
 //! older, so the members also count the time for which the cluster has run (ADR 0025).
 
 use super::*;
-use crate::id::{Rank, Standing};
+use crate::id::{Rank, RankFactors};
 use crate::wire::{Reader, as_u64};
 
-/// A clock that jumps within this time after the first start has just been set, for example by NTP. Later the host may
-/// have been suspended instead. In milliseconds.
+/// Milliseconds after the first start in which a clock jump means that the clock was set, for example by NTP. A later jump
+/// may mean that the host was suspended.
 pub(super) const CLOCK_SETTLING: u64 = 600_000;
 /// The running time is persisted when it has grown by this fraction, and by at least [`SKEW_MAX`].
 const PERSIST_FRACTION: u64 = 8;
@@ -20,11 +20,12 @@ impl Node {
     /// The precedence of this node's cluster over one that discovery finds.
     pub fn rank(&self, now: Now) -> Rank {
         let is_alone = self.local.members.members().nth(1).is_none();
-        let stays_out = self.vacancy().is_some() || (is_alone && self.local.discovery != Discovery::On);
-        let (cluster, ran_for) = (self.local.cluster, self.ran_for(now));
+        let stays_out =
+            self.replaced_member().is_some() || (is_alone && self.local.discovery != DiscoveryMode::On);
+        let (cluster, ran_for) = (self.local.cluster, self.cluster_running_time(now));
         let by_clock = now.unix.saturating_sub(cluster.born_at);
         let age = if by_clock.abs_diff(ran_for) <= SKEW_MAX { by_clock } else { ran_for };
-        let standing = Standing {
+        let standing = RankFactors {
             stays_out,
             // Earlier releases do not read `stays_out`, but they join no blank node that is younger.
             is_blank: stays_out || (is_alone && !self.has_data),
@@ -34,40 +35,40 @@ impl Node {
     }
 
     /// Milliseconds for which at least one member has run, as far as this node knows.
-    pub(super) fn ran_for(&self, now: Now) -> u64 {
+    pub(super) fn cluster_running_time(&self, now: Now) -> u64 {
         self.local.ran_for.unwrap_or(0).saturating_add(now.at.saturating_sub(self.ran_counted_at))
     }
 
-    pub(super) fn set_ran_for(&mut self, ran_for: u64) {
+    pub(super) fn set_cluster_running_time(&mut self, ran_for: u64) {
         (self.local.ran_for, self.ran_counted_at) = (Some(ran_for), self.now.at);
     }
 
-    /// Takes over the running time in a member set, if it is longer.
-    pub(super) fn merge_ran_for(&mut self, body: &[u8]) {
+    /// Adopts the cluster's running time from a peer's member set frame, if it is longer than the locally known time.
+    pub(super) fn merge_cluster_running_time(&mut self, body: &[u8]) {
         let mut reader = Reader(body);
         let told = std::iter::from_fn(|| reader.field()).find(|(number, _)| *number == 3);
         let told = match told.and_then(|(_, content)| as_u64(content)) {
             Some(told) => told,
-            // Earlier releases do not count.
+            // Earlier releases send no running time, so use the cluster's age by the wall clock.
             None => self.now.unix.saturating_sub(self.local.cluster.born_at),
         };
-        let own = self.ran_for(self.now);
+        let own = self.cluster_running_time(self.now);
         self.persist_due |= told > own.saturating_add(SKEW_MAX);
-        self.set_ran_for(own.max(told));
+        self.set_cluster_running_time(own.max(told));
     }
 
-    /// To be called regularly.
-    pub(super) fn count_age(&mut self, fx: &mut dyn Effects) {
-        let ran_for = self.ran_for(self.now);
+    /// Persists the cluster's running time if it has grown enough, and corrects the creation time. To be called regularly.
+    pub(super) fn update_cluster_age(&mut self, fx: &mut dyn Effects) {
+        let ran_for = self.cluster_running_time(self.now);
         let unsaved = ran_for.saturating_sub(self.ran_for_persisted);
         self.persist_due |= unsaved > SKEW_MAX.max(ran_for / PERSIST_FRACTION);
-        self.correct_birth(fx);
+        self.correct_creation_time(fx);
     }
 
-    /// Sets the birth of a new cluster by the corrected clock. Many hosts set their clock shortly after boot, and
-    /// earlier releases would join a cluster that claims to date from 1970. Only a cluster that no other node knows may
-    /// change its birth.
-    fn correct_birth(&mut self, fx: &mut dyn Effects) {
+    /// Corrects the creation time of a new cluster after the clock was set. Many hosts set their clock shortly after boot,
+    /// and earlier releases would join a cluster that claims to date from 1970. Only a cluster that no other node knows may
+    /// change its creation time.
+    fn correct_creation_time(&mut self, fx: &mut dyn Effects) {
         let is_known = self.local.members.all().nth(1).is_some();
         let Some(lived) = self.cluster_created_at.map(|at| self.now.at - at).filter(|_| !is_known) else {
             return;

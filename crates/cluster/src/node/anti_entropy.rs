@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replica::{CHUNK_BYTES, MapTransfer, TOMBSTONE_KEEP, merge, purge, read_entries};
-use crate::table::{CopyUpdate, Feed};
+use crate::table::{CopyUpdate, PeerCursor};
 use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 
 impl Node {
@@ -10,7 +10,7 @@ impl Node {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let (incarnation, seq, is_complete) = peer.copy.report_position();
         let body = [&incarnation.to_be_bytes()[..], &seq.to_be_bytes(), &[u8::from(is_complete)]].concat();
-        // If the lane is full, the digests of the next second find the difference.
+        // If the lane is full, the next exchange of digests, a second later, finds the difference.
         let _ = self.send(id, frame::TABLE_POSITION, &body);
     }
 
@@ -21,7 +21,9 @@ impl Node {
             return;
         };
         let feed = self.owner.resume(incarnation, seq, is_complete != 0);
-        if self.owner.synced_sequence(&feed).is_some() || matches!(feed, Feed::Live { snapshot: None, .. }) {
+        if self.owner.synced_sequence(&feed).is_some()
+            || matches!(feed, PeerCursor::Live { snapshot: None, .. })
+        {
             // Confirms the position, so that the peer accepts the stream again, even if there are no changes.
             let _ = self.send(from, frame::CHANGES, &[seq.to_be_bytes(), seq.to_be_bytes()].concat());
         }
@@ -33,10 +35,10 @@ impl Node {
     pub(super) fn handle_table_frame(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let update = match kind {
-            frame::CHANGES => peer.copy.changes(from, body, fx),
-            frame::SNAPSHOT => peer.copy.snapshot(from, body, fx),
-            frame::SNAPSHOT_CHUNK => peer.copy.snapshot_chunk(from, body, fx),
-            _ => peer.copy.snapshot_end(from, body, fx),
+            frame::CHANGES => peer.copy.apply_changes(from, body, fx),
+            frame::SNAPSHOT => peer.copy.begin_snapshot(from, body, fx),
+            frame::SNAPSHOT_CHUNK => peer.copy.apply_snapshot_chunk(from, body, fx),
+            _ => peer.copy.end_snapshot(from, body, fx),
         };
         if update != CopyUpdate::Applied {
             self.send_table_position(from);
@@ -46,15 +48,16 @@ impl Node {
     pub(super) fn handle_repair(&mut self, from: NodeId, body: &[u8]) {
         let tables: Vec<_> = body.iter().map(|table| TableId(*table)).collect();
         if let Some(peer) = self.peers.get_mut(&from) {
-            self.owner.repair(&mut peer.feed, &tables);
+            self.owner.schedule_repair(&mut peer.feed, &tables);
         }
     }
 
     pub(super) fn send_digests(&mut self, fx: &mut dyn Effects) {
         for id in self.cluster_peers() {
             if let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.running) {
-                // The peer reported its position before this node counted it as a member, so it has to repeat it.
-                let ask_position = matches!(peer.feed, Feed::Unknown);
+                // The peer reported its table position before this node counted it as a member, so ask for the position
+                // again.
+                let ask_position = matches!(peer.feed, PeerCursor::Unknown);
                 self.send_digests_to(id, ask_position, fx);
             }
         }
@@ -85,7 +88,7 @@ impl Node {
             put_u64(&mut body, 5, 1);
         }
         put_u64(&mut body, 6, self.now.unix);
-        // Digests are sent again a second later.
+        // A failed send is harmless: digests are sent again a second later.
         let _ = self.send(id, frame::DIGESTS, &body);
     }
 
@@ -105,7 +108,7 @@ impl Node {
                 3 => {
                     if let (Some(map), Some(root)) = (inner.byte(), inner.u64()) {
                         // Releases before 0.4 send no count.
-                        self.repairs.note_size(MapId(map), inner.u64().unwrap_or(0));
+                        self.repairs.record_map_size(MapId(map), inner.u64().unwrap_or(0));
                         self.compare_map(from, MapId(map), root, fx);
                     }
                 }
@@ -119,7 +122,7 @@ impl Node {
             self.send_members_to(from);
         }
         let Some(peer) = self.peers.get(&from) else { return };
-        let wrong = seq.map(|seq| peer.copy.differing(seq, &tables)).unwrap_or_default();
+        let wrong = seq.map(|seq| peer.copy.differing_tables(seq, &tables)).unwrap_or_default();
         if !wrong.is_empty() {
             for table in &wrong {
                 fx.event(Event::Repair { node: from, table: *table });
@@ -140,19 +143,19 @@ impl Node {
     /// Compares the digest of a map. On the first comparison, or if it differs twice in a row (writes may be in
     /// transit), the node with the smaller identity sends its digests by bucket.
     fn compare_map(&mut self, from: NodeId, id: MapId, sum: u64, fx: &mut dyn Effects) {
-        if !self.maps.contains_key(&id) || self.is_fetching() {
+        if !self.maps.contains_key(&id) || self.is_fetching_maps() {
             return;
         }
         let Some(records) = fx.records(id) else { return };
         let own = records.buckets().digest();
         let differs = own.sum != sum;
-        self.repairs.note_size(id, own.count);
+        self.repairs.record_map_size(id, own.count);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let first = !peer.mismatches.contains_key(&id);
         let count = peer.mismatches.entry(id).or_default();
         *count = if differs { *count + 1 } else { 0 };
         let is_due = differs && (first || *count >= 2) && self.local.id < from && peer.map_sync.is_empty();
-        if is_due && self.repairs.begin(id, from, self.now.at) {
+        if is_due && self.repairs.try_begin(id, from, self.now.at) {
             let mut body = vec![id.0];
             records.buckets().write(&mut body);
             let _ = self.send(from, frame::MAP_BUCKETS, &body);
@@ -164,18 +167,18 @@ impl Node {
         let Some(records) = fx.records(id) else { return };
         if kind != frame::MAP_BUCKETS {
             self.repairs.extend(id, from, self.now.at);
-        } else if self.is_fetching()
-            || self.is_sending(id, from)
-            || !self.repairs.begin(id, from, self.now.at)
+        } else if self.is_fetching_maps()
+            || self.is_sending_map(id, from)
+            || !self.repairs.try_begin(id, from, self.now.at)
         {
-            // The peer asks again after its next comparison.
+            // Ignore the repair request. The peer asks again after its next comparison of digests.
             return;
         }
         let mut wanted = Vec::new();
         let transfer = match kind {
             frame::MAP_BUCKETS => records
                 .buckets()
-                .differing(rest)
+                .differing_buckets(rest)
                 .filter(|buckets| buckets.iter().any(|bits| *bits != 0))
                 .map(|buckets| MapTransfer::Summary { map: id, buckets, after: None }),
             frame::MAP_SUMMARY => {
@@ -205,12 +208,12 @@ impl Node {
         }
     }
 
-    fn is_sending(&self, map: MapId, to: NodeId) -> bool {
+    fn is_sending_map(&self, map: MapId, to: NodeId) -> bool {
         self.peers.get(&to).is_some_and(|peer| peer.map_sync.iter().any(|transfer| transfer.map() == map))
     }
 
-    pub(super) fn handle_records(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        self.extend_fetch(from);
+    pub(super) fn handle_map_records(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
+        self.extend_fetch_deadline(from);
         let Some((id, entries)) = body.split_first() else { return };
         let Some(records) = fx.records(MapId(*id)) else { return };
         let (clock, now, mut count) = (&mut self.clock, self.now, 0);
@@ -219,7 +222,7 @@ impl Node {
             merge(records, key, stamp, value, Origin::Peer, now.unix);
             count += 1;
         });
-        // A new write comes alone.
+        // A new write arrives as a single small record. More data means that a repair is running, so extend its deadline.
         if count > 1 || body.len() >= CHUNK_BYTES {
             self.repairs.extend(MapId(*id), from, now.at);
         }
@@ -278,7 +281,7 @@ impl Node {
     }
 
     /// Purges tombstones that are no longer needed: old ones, or all of them if no other node was ever known.
-    pub(super) fn purge(&mut self, fx: &mut dyn Effects) {
+    pub(super) fn purge_tombstones(&mut self, fx: &mut dyn Effects) {
         let keep = if self.local.members.all().nth(1).is_some() { TOMBSTONE_KEEP } else { 0 };
         let until = self.now.unix.saturating_sub(keep);
         for (id, upto) in &mut self.maps {

@@ -1,7 +1,7 @@
 //! Incoming frames of the control lanes, and the exchange that starts when a lane comes up.
 
 use super::*;
-use crate::bus::lane::{Resumed, Sink};
+use crate::bus::lane::{FrameSink, ResumeInfo};
 use crate::replica::MapTransfer;
 use crate::wire::Reader;
 
@@ -17,14 +17,14 @@ struct Inbox {
     resumed: bool,
 }
 
-impl Sink for Inbox {
+impl FrameSink for Inbox {
     fn frame(&mut self, kind: u8, body: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(body);
         self.frames.push((kind, start, self.bytes.len()));
     }
 
-    fn resumed(&mut self, resumed: Resumed) {
+    fn resumed(&mut self, resumed: ResumeInfo) {
         self.resumed = true;
         self.fresh |= resumed.fresh;
     }
@@ -36,7 +36,7 @@ impl Node {
         self.now = now;
         let Some(id) = self.links.get(&link).copied() else { return };
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.heard_on_link(now.at);
+        peer.record_link_activity(now.at);
         let mut inbox = Inbox::default();
         let sound = peer.lane.receive(bytes, now, &mut inbox).is_ok();
         if inbox.resumed {
@@ -57,17 +57,17 @@ impl Node {
             self.dispatch(id, kind, &inbox.bytes[start..end], fx);
         }
         if !sound && self.links.get(&link) == Some(&id) {
-            self.unlink(id, fx);
+            self.close_link(id, fx);
             self.link_lost(id, fx);
             self.topology_changed = true;
         }
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     fn dispatch(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         match kind {
             frame::MEMBERS => self.handle_members(from, body, fx),
-            frame::ROSTER => self.handle_roster(from, body, fx),
+            frame::MEMBER_LIST => self.handle_member_list(from, body, fx),
             frame::JOIN_REQUEST => self.handle_join_request(from, body, fx),
             frame::JOIN_GRANT => self.handle_join_grant(from, body, fx),
             frame::JOIN_REFUSE => self.handle_join_refusal(from, body, fx),
@@ -78,7 +78,7 @@ impl Node {
             frame::HEARTBEAT => {
                 // The first release sends empty heartbeats.
                 if let (Some(peer), Some(sent_at)) = (self.peers.get_mut(&from), Reader(body).u64()) {
-                    peer.flaps.heartbeat(sent_at, self.now.at);
+                    peer.flaps.record_heartbeat(sent_at, self.now.at);
                 }
             }
             frame::STOPPING => {
@@ -99,9 +99,9 @@ impl Node {
             }
             frame::HEAL => {
                 self.heal_with(from);
-                // Passed on, so that the other nodes on this side merge as well.
+                // Pass the heal command on, so that the other nodes on this side of the partition merge as well.
                 if self.peers.values().any(|peer| peer.is_apart) {
-                    self.heal();
+                    self.heal_partition();
                 }
             }
             _ if self.peers.get(&from).is_some_and(|peer| peer.is_apart) => {}
@@ -110,7 +110,7 @@ impl Node {
         self.flush_due = true;
     }
 
-    /// Handles the frames that only members of the same side exchange.
+    /// Handles the frames that only members on the same side of a partition exchange.
     fn dispatch_from_member(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         match kind {
             frame::SWIM => self.swim.receive(body, self.now.at, &mut self.swim_out),
@@ -123,11 +123,11 @@ impl Node {
             }
             frame::DIGESTS => self.handle_digests(from, body, fx),
             frame::REPAIR => self.handle_repair(from, body),
-            frame::MAP_WRITE => self.handle_records(from, body, fx),
+            frame::MAP_WRITE => self.handle_map_records(from, body, fx),
             frame::MAP_LAST => {
-                self.handle_records(from, body, fx);
+                self.handle_map_records(from, body, fx);
                 if let Some(map) = body.first() {
-                    self.note_fetched(from, MapId(*map));
+                    self.mark_map_fetched(from, MapId(*map));
                 }
             }
             // A peer must not fill the memory with requests. Anti-entropy makes up for the dropped ones.
@@ -137,7 +137,7 @@ impl Node {
             }
             frame::MAPS_REQUEST => {
                 let mut maps: Vec<_> = self.maps.keys().copied().collect();
-                // Small maps first: the joiner admits clients as soon as it has the map that this needs.
+                // Small maps first: the joining node admits clients as soon as it has the map that admission needs.
                 maps.sort_by_key(|map| fx.records(*map).map(|records| records.buckets().digest().count));
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.map_sync.extend(maps.into_iter().map(|map| MapTransfer::Full { map, after: None }));
@@ -153,7 +153,7 @@ impl Node {
         self.peers.get(&to).is_some_and(|peer| peer.map_sync.len() >= MAP_TRANSFERS_MAX)
     }
 
-    /// Starts the exchange with each peer whose lane has come up. Members serve from then on.
+    /// Starts the exchange with each peer whose lane has come up. Members count as running from then on.
     pub(super) fn greet_peers(&mut self, fx: &mut dyn Effects) {
         let ready: Vec<_> = self
             .peers
@@ -166,7 +166,7 @@ impl Node {
             let Some(peer) = self.peers.get_mut(&id) else { continue };
             if !std::mem::replace(&mut peer.is_introduced, true) {
                 self.send_leave_notice(id);
-                self.send_roster(id);
+                self.send_member_list(id);
                 self.send_members_to(id);
             }
             if self.is_cluster_peer(id) {
@@ -184,7 +184,7 @@ impl Node {
             fx.event(Event::Healed { together: false });
         }
         if peer.is_apart {
-            // A new lane has capacity.
+            // The send cannot fail, because a new lane has capacity.
             let _ = self.send(id, frame::STAY_APART, &[]);
             return;
         }

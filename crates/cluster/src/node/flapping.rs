@@ -2,35 +2,35 @@
 //! After an outage the next heartbeat is on time; with packet loss it is often late as well, by retransmission. Only
 //! with packet loss does a long silence say little about the node.
 //!
-//! After an outage each TCP connection resumes at its own next retransmission. So a heartbeat counts only if its link
-//! carried bytes again when it was sent, whatever the data lanes did.
+//! After an outage each TCP connection resumes at its own next retransmission. So a heartbeat counts only if the control
+//! link was already carrying bytes again when the heartbeat was sent, whatever the data lanes did.
 
-/// Delay from which on a heartbeat counts as retransmitted, in milliseconds.
+/// Minimum delay at which a heartbeat counts as retransmitted, in milliseconds.
 const RETRANSMIT_DELAY: u64 = 120;
-/// Length of the periods over which the minimum delay is measured, in milliseconds. Clocks drift, so it is measured
-/// again and again.
+/// Length of the periods over which the minimum delay is measured, in milliseconds. The measurement is repeated because
+/// clocks drift.
 const PERIOD: u64 = 30_000;
-/// Number of consecutive outages that packet loss does not explain.
+/// Number of consecutive outages after which a link counts as flapping, as packet loss does not explain them.
 const OUTAGES_MIN: u32 = 3;
-/// Silences longer than these count for one more outage each, in milliseconds. Packet loss seldom causes the first and
-/// hardly ever the second.
+/// A silence counts as one more outage for each of these lengths that it exceeds, in milliseconds. Packet loss seldom causes
+/// the first length, and hardly ever the second.
 const OUTAGE_SILENCE: [u64; 2] = [1_200, 1_650];
-/// Time for which an outage that has cost the link explains the next silence, in milliseconds.
+/// Milliseconds after a reconnect during which the next silence counts as flapping and not as packet loss.
 const RECONNECTED_FOR: u64 = 30_000;
 
-/// Time for which a late heartbeat outside an outage shows packet loss, in milliseconds.
+/// Milliseconds for which the link counts as losing packets after a late heartbeat outside an outage.
 const LOSS_FOR: u64 = 60_000;
 
 /// Measures the delay of a peer's heartbeats.
 #[derive(Debug, Default)]
 pub(crate) struct FlapDetector {
-    /// The minimum difference between the two clocks, in the previous period and in this one.
+    /// The minimum difference between the clocks of the two nodes, in the previous period and in the current period.
     least: [Option<i64>; 2],
     period_ends_at: u64,
     /// The end of the last silence if no heartbeat was sent since, and the number of outages it counts for.
     silence: Option<(u64, u32)>,
-    /// Consecutive outages: silences after which the next heartbeat was on time, or long ones without a heartbeat after
-    /// them.
+    /// Number of consecutive outages: silences after which the next heartbeat was on time, or long silences without a
+    /// heartbeat after them.
     outages: u32,
     reconnected_at: Option<u64>,
     /// The end of the last silence on the link itself.
@@ -39,7 +39,8 @@ pub(crate) struct FlapDetector {
 }
 
 impl FlapDetector {
-    /// A silence of that length has ended. `is_first`: there was no other for a long time.
+    /// Records the end of a silence of `length` milliseconds. `is_first` means that there was no other silence for a long
+    /// time.
     pub fn silence_ended(&mut self, length: u64, at: u64, is_first: bool) {
         if is_first {
             let has_flapped = self.reconnected_at.is_some_and(|then| at < then + RECONNECTED_FOR);
@@ -47,23 +48,24 @@ impl FlapDetector {
         }
         let extra = OUTAGE_SILENCE.iter().filter(|least| length > **least).count() as u32;
         if let Some((_, unconfirmed)) = self.silence.replace((at, 1 + extra)) {
-            // The next outage has delayed the heartbeat after the last one, which still counts.
+            // This outage has delayed the heartbeat that would confirm the previous outage. Count the previous outage
+            // anyway.
             self.outages += (unconfirmed - 1).max(1);
         }
     }
 
-    /// The link carries bytes after a silence, or is a new one.
+    /// Records that the link carries bytes again after a silence, or that it is a new link.
     pub fn link_resumed(&mut self, at: u64) {
         self.link_resumed_at = at;
     }
 
-    /// A silence was so long that the peer counted as down, and it is back on a new link.
+    /// Records that the peer is back on a new link, after a silence so long that it counted as down.
     pub fn reconnected(&mut self, at: u64) {
         self.reconnected_at = Some(at);
     }
 
-    /// A heartbeat has arrived that was sent at `sent_at`, by the peer's clock.
-    pub fn heartbeat(&mut self, sent_at: u64, at: u64) {
+    /// Records the arrival of a heartbeat that was sent at `sent_at`, by the peer's clock.
+    pub fn record_heartbeat(&mut self, sent_at: u64, at: u64) {
         let difference = at as i64 - sent_at as i64;
         if at >= self.period_ends_at {
             self.period_ends_at = at + PERIOD;
@@ -84,7 +86,8 @@ impl FlapDetector {
         }
     }
 
-    /// Whether packet loss may explain a silence. It may for peers of the first releases, whose heartbeats have no time.
+    /// Whether packet loss may explain a silence. Always true for peers of the first releases, whose heartbeats have no
+    /// time.
     pub fn may_lose_packets(&self, at: u64) -> bool {
         self.least == [None; 2] || (at < self.loss_until && !self.is_flapping())
     }
@@ -108,7 +111,7 @@ mod tests {
                 detector.link_resumed(at);
             }
             heard_at = at;
-            detector.heartbeat(n * 400, at);
+            detector.record_heartbeat(n * 400, at);
         }
         detector.is_flapping()
     }
@@ -117,11 +120,11 @@ mod tests {
     fn a_short_outage_soon_after_one_that_has_cost_the_link_shows_a_flapping_link() {
         for (at, is_flapping) in [(3_000, true), (40_000, false)] {
             let mut detector = FlapDetector::default();
-            detector.heartbeat(0, 0);
+            detector.record_heartbeat(0, 0);
             detector.reconnected(1_000);
             detector.silence_ended(1_100, at, true);
             assert_eq!(detector.is_flapping(), is_flapping);
-            detector.heartbeat(at + 1, at + 200);
+            detector.record_heartbeat(at + 1, at + 200);
             assert!(!detector.is_flapping(), "a late heartbeat shows packet loss");
         }
     }
@@ -129,12 +132,12 @@ mod tests {
     #[test]
     fn a_link_that_resumes_later_than_the_data_lanes_shows_no_packet_loss() {
         let mut detector = FlapDetector::default();
-        detector.heartbeat(400, 400);
+        detector.record_heartbeat(400, 400);
         detector.silence_ended(1_050, 1_450, true);
         detector.link_resumed(2_200);
-        [800, 1_200, 1_600, 2_000].into_iter().for_each(|sent_at| detector.heartbeat(sent_at, 2_200));
+        [800, 1_200, 1_600, 2_000].into_iter().for_each(|sent_at| detector.record_heartbeat(sent_at, 2_200));
         assert!(!detector.may_lose_packets(2_200));
-        detector.heartbeat(2_400, 2_610);
+        detector.record_heartbeat(2_400, 2_610);
         assert!(detector.may_lose_packets(2_610));
         assert!(!detector.may_lose_packets(2_610 + LOSS_FOR));
     }

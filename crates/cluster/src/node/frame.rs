@@ -28,7 +28,7 @@ pub const DIGESTS: u8 = 26;
 pub const REPAIR: u8 = 27;
 /// Records of a map.
 pub const MAP_WRITE: u8 = 28;
-/// Records of a map; the last of a complete transfer.
+/// The last records of a complete transfer of a map.
 pub const MAP_LAST: u8 = 29;
 /// The digests of a map by bucket.
 pub const MAP_BUCKETS: u8 = 30;
@@ -62,6 +62,6 @@ pub const HEAL: u8 = 43;
 pub const STOPPING: u8 = 44;
 /// A heartbeat, with the sender's clock (u64).
 pub const HEARTBEAT: u8 = 45;
-/// The sender's member set, for a node of another cluster. Fields as in [`MEMBERS`], and 4 the identity of a member
-/// that serves (repeated).
-pub const ROSTER: u8 = 46;
+/// The sender's member list, for a node of another cluster. Fields as in [`MEMBERS`], and 4 the identity of a running member
+/// (repeated).
+pub const MEMBER_LIST: u8 = 46;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
-use crate::bus::handshake::{self, Handshake, Local, Progress, Purpose};
-use crate::discovery::{Candidate, Decision, decide, decide_for_vacancy};
-use crate::effects::{IncomingRequest, Records, RequestId, VisitEntries, VisitRecords, Wipe};
+use crate::bus::handshake::{self, ConnectionPurpose, Handshake, HandshakeIdentity, Progress};
+use crate::discovery::{Candidate, Decision, decide_join, decide_replacement};
+use crate::effects::{IncomingRequest, Records, RequestId, VisitEntries, VisitRecords, WipeReason};
 use crate::id::Rank;
-use crate::replica::Buckets;
+use crate::replica::BucketDigests;
 
 pub(crate) const ROUTES: TableId = TableId(1);
 pub(crate) const RETAINED: MapId = MapId(1);
@@ -17,7 +17,7 @@ pub(crate) const RETAINED: MapId = MapId(1);
 #[derive(Default)]
 struct TestMap {
     records: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
-    buckets: Buckets,
+    buckets: BucketDigests,
 }
 
 impl Records for TestMap {
@@ -50,7 +50,7 @@ impl Records for TestMap {
             self.buckets.remove(key, stamp);
         }
     }
-    fn buckets(&self) -> &Buckets {
+    fn buckets(&self) -> &BucketDigests {
         &self.buckets
     }
 }
@@ -75,7 +75,7 @@ pub(crate) struct Driver {
     dials: Vec<(DialId, NodeName)>,
     sent: Vec<(LinkId, Vec<u8>)>,
     closed: Vec<LinkId>,
-    pub wipes: Vec<Wipe>,
+    pub wipes: Vec<WipeReason>,
     wiping: bool,
 }
 
@@ -92,7 +92,7 @@ impl Effects for Driver {
     fn persist(&mut self, state: &[u8]) {
         self.disk = Some(state.to_vec());
     }
-    fn wipe(&mut self, why: &Wipe) {
+    fn wipe(&mut self, why: &WipeReason) {
         self.wipes.push(why.clone());
         self.wiping = true;
     }
@@ -273,7 +273,7 @@ impl Harness {
         };
         let mut node = Node::new(setup, now, &mut host.driver).expect("starts");
         for (stamp, _) in host.driver.map.records.values() {
-            node.loaded(*stamp);
+            node.observe_stamp(*stamp);
         }
         node.set_has_data(!host.driver.map.records.is_empty());
         host.node = Some(node);
@@ -435,23 +435,23 @@ impl Harness {
             driver.own.clear();
             driver.received.clear();
             driver.down.clear();
-            self.input(i, |node, now, fx| node.wiped(now, fx));
+            self.input(i, |node, now, fx| node.finish_wipe(now, fx));
         }
     }
 
-    fn local(&self, i: usize) -> Option<Local> {
+    fn local(&self, i: usize) -> Option<HandshakeIdentity> {
         let host = &self.hosts[i];
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
         let cookies = vec![host.cookie.as_bytes().to_vec()];
         let standing = host.node.as_ref()?.rank(self.now(i)).standing;
-        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, standing })
+        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities: 1, standing })
     }
 
     /// The rank of a node as another one learns it in a handshake.
     fn rank_seen(&self, by: usize, of: usize) -> Option<Rank> {
         let (ours, theirs) = (self.local(by)?, self.local(of)?);
         let (name, mut there, mut back) = (theirs.name.clone(), Vec::new(), Vec::new());
-        let mut a = Handshake::dial(ours, name, Purpose::Probe, [1; 32], self.now(by), &mut there);
+        let mut a = Handshake::dial(ours, name, ConnectionPurpose::Probe, [1; 32], self.now(by), &mut there);
         let mut b = Handshake::accept(theirs, [2; 32], self.now(of));
         loop {
             b.receive(&std::mem::take(&mut there), &mut back);
@@ -476,7 +476,8 @@ impl Harness {
         let owns = [ours.id, theirs.id];
         let (mut there, mut back) = (Vec::new(), Vec::new());
         let (now, nonces): (_, [[u8; 32]; 2]) = (Now::new(self.at, 0), self.rng.random());
-        let mut a = Handshake::dial(ours, name.clone(), Purpose::Control, nonces[0], now, &mut there);
+        let mut a =
+            Handshake::dial(ours, name.clone(), ConnectionPurpose::Control, nonces[0], now, &mut there);
         let mut b = Handshake::accept(theirs, nonces[1], now);
         let mut b_progress = b.receive(&there, &mut back);
         loop {
@@ -553,9 +554,9 @@ impl Harness {
                     Some(Candidate { name: host.name.clone(), rank: self.rank_seen(i, j)? })
                 })
                 .collect();
-            let decision = match node.vacancy().filter(|_| discovery == Discovery::On) {
-                Some(vacancy) => decide_for_vacancy(vacancy.cluster, &found),
-                None => decide(node.rank(self.now(i)), discovery != Discovery::On, &found),
+            let decision = match node.replaced_member().filter(|_| discovery == DiscoveryMode::On) {
+                Some(replaced_member) => decide_replacement(replaced_member.cluster, &found),
+                None => decide_join(node.rank(self.now(i)), discovery != DiscoveryMode::On, &found),
             };
             for candidate in found.iter().filter(|found| found.rank.cluster == own.cluster) {
                 self.input(i, |node, now, fx| node.dial_discovered(&candidate.name, now, fx));
@@ -606,13 +607,13 @@ impl Harness {
             None => driver.own.remove(key),
         };
         if let Some(node) = &mut self.hosts[i].node {
-            node.changed(ROUTES, key, was.as_deref(), value.map(str::as_bytes));
+            node.record_table_change(ROUTES, key, was.as_deref(), value.map(str::as_bytes));
         }
     }
 
     pub fn retain(&mut self, i: usize, key: &str, value: Option<&str>) {
         self.input(i, |node, now, fx| {
-            node.write(RETAINED, key.as_bytes(), value.map(str::as_bytes), now, fx)
+            node.write_map_record(RETAINED, key.as_bytes(), value.map(str::as_bytes), now, fx)
         });
     }
 

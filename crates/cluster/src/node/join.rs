@@ -2,7 +2,7 @@
 
 use super::membership::read_members;
 use super::*;
-use crate::effects::WouldJoin;
+use crate::effects::JoinPreview;
 use crate::wire::Reader;
 
 /// Time limit for connecting to the target of a join and for its answer, in milliseconds.
@@ -20,7 +20,7 @@ pub(crate) struct Join {
     mode: JoinMode,
     pub step: JoinStep,
     pub give_up_at: u64,
-    /// The node that was asked to admit this one, and may have done so.
+    /// The node that was asked to admit this node, and may have done so.
     commit_sent_to: Option<(NodeId, NodeName, ClusterId)>,
     /// The maps that have arrived completely.
     pub fetched: BTreeSet<MapId>,
@@ -47,14 +47,14 @@ pub(crate) enum JoinStep {
 }
 
 impl Join {
-    /// The same join once the local data is wiped.
-    pub fn wiped(self, now: Now) -> Self {
+    /// Returns the state of this join after the local data was wiped.
+    pub fn after_wipe(self, now: Now) -> Self {
         Self { step: JoinStep::Reconnect, give_up_at: now.at + COMMIT_LIMIT, ..self }
     }
 }
 
 impl Node {
-    /// Starts a join. Users see the order of the checks.
+    /// Starts a join. The order of the checks matters, because it decides which error users see.
     pub(super) fn join(
         &mut self,
         command: CommandId,
@@ -66,12 +66,12 @@ impl Node {
             Outcome::Ignored
         } else if self.local.members.named(&target).is_some() {
             Outcome::Failed(Cause::AlreadyInCluster)
-        } else if self.is_busy() {
+        } else if self.is_changing_membership() {
             Outcome::Failed(Cause::JoinInProgress)
         } else {
             let give_up_at = self.now.at + REACH_LIMIT;
             self.dials.remove(&target);
-            self.phase = Phase::Joining(Join {
+            self.phase = MembershipPhase::Joining(Join {
                 command,
                 target: target.clone(),
                 mode,
@@ -92,7 +92,7 @@ impl Node {
     /// Continues the join when the lane to its target has come up.
     pub(super) fn continue_join_with(&mut self, id: NodeId) {
         let Some(peer) = self.peers.get(&id).filter(|peer| peer.lane.is_up()) else { return };
-        let Phase::Joining(join) = &mut self.phase else { return };
+        let MembershipPhase::Joining(join) = &mut self.phase else { return };
         if peer.name != join.target {
             return;
         }
@@ -114,7 +114,7 @@ impl Node {
 
     /// Fails the join if its target cannot be reached.
     pub(super) fn fail_join_to(&mut self, name: &NodeName, cause: Cause, fx: &mut dyn Effects) {
-        let Phase::Joining(join) = &self.phase else { return };
+        let MembershipPhase::Joining(join) = &self.phase else { return };
         if join.target == *name && join.step == JoinStep::Connect {
             let cause = match cause {
                 Cause::NotAPeer | Cause::TimedOut | Cause::Closed => Cause::NodeDown,
@@ -125,10 +125,10 @@ impl Node {
         }
     }
 
-    /// The link to a node is lost, or the frames sent on it are. The current step of a join is repeated on the next
-    /// link.
+    /// Handles the loss of the link to a node, or of the frames sent on it. The current step of a join is repeated on the
+    /// next link.
     pub(super) fn link_lost(&mut self, id: NodeId, fx: &mut dyn Effects) {
-        if let Phase::Joining(join) = &mut self.phase {
+        if let MembershipPhase::Joining(join) = &mut self.phase {
             match join.step {
                 JoinStep::Requested(of) if of == id => join.step = JoinStep::Connect,
                 JoinStep::CommitSent(of) if of == id => join.step = JoinStep::Reconnect,
@@ -141,7 +141,7 @@ impl Node {
     }
 
     pub(super) fn end_join(&mut self, outcome: Outcome, fx: &mut dyn Effects) {
-        if let Phase::Joining(join) = std::mem::replace(&mut self.phase, Phase::Stable) {
+        if let MembershipPhase::Joining(join) = std::mem::replace(&mut self.phase, MembershipPhase::Stable) {
             if let (Some(target), Outcome::Failed(_)) = (join.commit_sent_to, &outcome) {
                 self.withdraw_commit(target);
             }
@@ -150,8 +150,8 @@ impl Node {
         }
     }
 
-    /// The target may have admitted this node without being able to report it. It is told that this node is not a
-    /// member when it connects.
+    /// Withdraws a failed join: the target may have admitted this node without being able to report it. When the target
+    /// connects, it gets a leave notice.
     fn withdraw_commit(&mut self, (target, name, cluster): (NodeId, NodeName, ClusterId)) {
         if cluster == self.local.cluster {
             return;
@@ -171,7 +171,7 @@ impl Node {
     }
 
     pub(super) fn handle_join_grant(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let Phase::Joining(join) = &self.phase else { return };
+        let MembershipPhase::Joining(join) = &self.phase else { return };
         if join.step != JoinStep::Requested(from) {
             return;
         }
@@ -189,16 +189,16 @@ impl Node {
             let mut leaves: Vec<_> = others.map(|m| m.name.clone()).collect();
             members.sort();
             leaves.sort();
-            return self.end_join(Outcome::WouldJoin(WouldJoin { members, leaves }), fx);
+            return self.end_join(Outcome::WouldJoin(JoinPreview { members, leaves }), fx);
         }
         let join = join.clone();
         self.announce_leave();
-        self.wipe(Wipe::Join(join.target.clone()), AfterWipe::Join(join), fx);
+        self.wipe(WipeReason::Join(join.target.clone()), AfterWipe::Join(join), fx);
     }
 
     pub(super) fn handle_join_refusal(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let cause = Cause::from_byte(Reader(body).byte().unwrap_or_default());
-        if let Phase::Joining(join) = &self.phase
+        if let MembershipPhase::Joining(join) = &self.phase
             && matches!(join.step, JoinStep::Requested(of) | JoinStep::CommitSent(of) if of == from)
         {
             self.end_join(Outcome::Failed(cause), fx);
@@ -206,7 +206,7 @@ impl Node {
     }
 
     pub(super) fn handle_joined(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
-        let Phase::Joining(join) = &mut self.phase else { return };
+        let MembershipPhase::Joining(join) = &mut self.phase else { return };
         if join.step != JoinStep::CommitSent(from) {
             return;
         }
@@ -214,16 +214,16 @@ impl Node {
         join.step = JoinStep::Fetch(from);
         join.give_up_at = self.now.at + FETCH_LIMIT;
         self.local.cluster = cluster;
-        self.local.discovery = Discovery::On;
-        self.set_vacancy(None);
-        self.merge_ran_for(body);
+        self.local.discovery = DiscoveryMode::On;
+        self.set_replaced_member(None);
+        self.merge_cluster_running_time(body);
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.cluster = cluster;
         }
-        // The other links were made as a member of the former cluster. They are replaced.
+        // Close the other links, which this node has made as a member of its former cluster. They are dialled again.
         let others: Vec<_> = self.peers.keys().copied().filter(|id| *id != from).collect();
         for id in others {
-            self.unlink(id, fx);
+            self.close_link(id, fx);
             self.peers.remove(&id);
         }
         for record in records {
@@ -235,7 +235,7 @@ impl Node {
 
     /// Requests the maps again if the lane to the node that sends them is new.
     pub(super) fn resume_fetch_from(&mut self, id: NodeId) {
-        if let Phase::Joining(Join { step: JoinStep::Fetch(of), .. }) = &self.phase
+        if let MembershipPhase::Joining(Join { step: JoinStep::Fetch(of), .. }) = &self.phase
             && *of == id
         {
             let _ = self.send(id, frame::MAPS_REQUEST, &[]);
@@ -243,20 +243,20 @@ impl Node {
     }
 
     /// True while a joining node gets all maps from its target.
-    pub(super) fn is_fetching(&self) -> bool {
-        matches!(&self.phase, Phase::Joining(Join { step: JoinStep::Fetch(_), .. }))
+    pub(super) fn is_fetching_maps(&self) -> bool {
+        matches!(&self.phase, MembershipPhase::Joining(Join { step: JoinStep::Fetch(_), .. }))
     }
 
-    pub(super) fn extend_fetch(&mut self, from: NodeId) {
-        if let Phase::Joining(join) = &mut self.phase
+    pub(super) fn extend_fetch_deadline(&mut self, from: NodeId) {
+        if let MembershipPhase::Joining(join) = &mut self.phase
             && join.step == JoinStep::Fetch(from)
         {
             join.give_up_at = self.now.at + FETCH_LIMIT;
         }
     }
 
-    pub(super) fn note_fetched(&mut self, from: NodeId, map: MapId) {
-        if let Phase::Joining(join) = &mut self.phase
+    pub(super) fn mark_map_fetched(&mut self, from: NodeId, map: MapId) {
+        if let MembershipPhase::Joining(join) = &mut self.phase
             && join.step == JoinStep::Fetch(from)
         {
             join.fetched.insert(map);
@@ -264,7 +264,7 @@ impl Node {
     }
 
     pub(super) fn handle_maps_done(&mut self, from: NodeId, fx: &mut dyn Effects) {
-        if let Phase::Joining(join) = &self.phase
+        if let MembershipPhase::Joining(join) = &self.phase
             && join.step == JoinStep::Fetch(from)
         {
             self.end_join(Outcome::Done, fx);

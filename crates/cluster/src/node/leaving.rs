@@ -12,21 +12,21 @@ const LAST_LEAVES_AFTER: u64 = 500;
 
 impl Node {
     pub(super) fn leave(&mut self, command: CommandId, fx: &mut dyn Effects) {
-        if !self.is_busy() && self.decline_vacancy() {
+        if !self.is_changing_membership() && self.decline_replacement() {
             return fx.reply(command, Outcome::Done);
         }
         if self.local.members.members().all(|m| m.id == self.local.id) {
             return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
         }
-        if self.is_busy() {
+        if self.is_changing_membership() {
             return fx.reply(command, Outcome::Failed(Cause::JoinInProgress));
         }
-        // If all members leave at once, this one is the last and keeps the data of the cluster.
+        // If all members leave at once, the member with the smallest id leaves last and keeps the data of the cluster.
         let has_smallest_id =
             self.local.members.members().all(|m| m.id >= self.local.id || !self.is_running(m.id));
         let has_company = self.peers.values().any(|peer| peer.running);
         if has_smallest_id && has_company {
-            self.phase = Phase::Leaving(command, self.now.at + LAST_LEAVES_AFTER);
+            self.phase = MembershipPhase::Leaving(command, self.now.at + LAST_LEAVES_AFTER);
         } else {
             self.leave_now(command, fx);
         }
@@ -34,7 +34,7 @@ impl Node {
 
     /// Leaves after the other members have had time to leave.
     pub(super) fn leave_after_others(&mut self, command: CommandId, fx: &mut dyn Effects) {
-        self.phase = Phase::Stable;
+        self.phase = MembershipPhase::Stable;
         if self.local.members.members().all(|m| m.id == self.local.id) {
             return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
         }
@@ -42,21 +42,21 @@ impl Node {
     }
 
     fn leave_now(&mut self, command: CommandId, fx: &mut dyn Effects) {
-        // Persisted before any peer is told.
+        // The new discovery setting is persisted before any peer is told of the leave.
         self.local.discovery = self.local.discovery.after_leave();
         self.persist_due = true;
         self.announce_leave();
-        self.wipe(Wipe::Leave, AfterWipe::Alone(Some(command)), fx);
+        self.wipe(WipeReason::Leave, AfterWipe::Alone(Some(command)), fx);
     }
 
     /// Returns whether discovery may join this node to a cluster after another member has removed it: at once if it was
     /// removed before this start, otherwise after the next start.
-    pub(super) fn discovery_after_removal(&self, removal: &Member) -> Discovery {
-        // If no member has accepted this incarnation yet, the clocks may differ.
+    pub(super) fn discovery_after_removal(&self, removal: &Member) -> DiscoveryMode {
+        // Allow for clock skew only while no member has accepted this incarnation.
         let tolerance = if self.is_accepted { 0 } else { SKEW_MAX };
         let was_before = removal.since < self.local.incarnation.saturating_add(tolerance);
-        // A node that left by itself but ended before the wipe was complete has stored the setting of its leave
-        // command.
+        // A node that left by its own command, but ended before the wipe was complete, has already stored the discovery
+        // setting of that command.
         if removal.state == State::Left || was_before {
             self.local.discovery
         } else {
@@ -111,7 +111,7 @@ impl Node {
 
     pub(super) fn handle_leave_notice_ack(&mut self, from: NodeId, body: &[u8]) {
         let confirmed = ClusterId::decode(body);
-        // A node that still belongs to that cluster passes it on to the others.
+        // The notice counts as confirmed if the sender still belongs to that cluster, because it tells the other members.
         let cluster = self.peers.get(&from).map(|peer| peer.cluster);
         self.local.leave_notices.retain_mut(|notice| {
             if confirmed == Some(notice.cluster) {
@@ -129,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Removes another member for good.
+    /// Removes another member permanently.
     pub(super) fn force_leave(&mut self, command: CommandId, name: &NodeName, fx: &mut dyn Effects) {
         if *name == self.local.name {
             return fx.reply(command, Outcome::Ignored);
@@ -143,7 +143,7 @@ impl Node {
         };
         let id = member.id;
         let linked = self.peers.get(&id).is_some_and(|peer| peer.link.is_some());
-        self.write_member(member, State::ForcedOut, Some(command), fx);
+        self.set_member_state(member, State::ForcedOut, Some(command), fx);
         if linked {
             self.force_leaves.push((command, id, self.now.at + FORCE_LEAVE_LIMIT));
         } else {
@@ -156,7 +156,7 @@ impl Node {
         let Some(limit) = self.autoclean else { return };
         self.autoclean_at = self.now.at + (limit / 4).max(1);
         let away = |m: &&Member| {
-            // It is running, and waits for an operator to heal the partition.
+            // A member that stays apart is still running, and waits for an operator to heal the partition.
             if self.peers.get(&m.id).is_some_and(|peer| peer.is_apart) {
                 return false;
             }
@@ -164,7 +164,7 @@ impl Node {
             !self.is_running(m.id) && self.now.at.saturating_sub(since) > limit
         };
         for member in self.local.members.members().filter(away).cloned().collect::<Vec<_>>() {
-            self.write_member(member, State::Cleaned, None, fx);
+            self.set_member_state(member, State::Cleaned, None, fx);
         }
     }
 }

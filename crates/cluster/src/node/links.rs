@@ -7,32 +7,32 @@ use rand::RngExt;
 use super::peer::{Link, Peer};
 use super::*;
 use crate::bus::handshake;
-use crate::bus::{CROSSING, newer_wins};
+use crate::bus::{CROSSING, should_replace_connection};
 
 /// The first and the longest pause between two dials, in milliseconds.
 const PAUSE_MIN: u64 = 200;
 const PAUSE_MAX: u64 = 1_000;
 /// The pause if another node answers at the address, in milliseconds.
 const PAUSE_NAME_MISMATCH: u64 = 5_000;
-/// Period during which nodes that are not members are dialled to tell them something: a member removed by autoclean
-/// that it may return, a node that was forced out that it was, a former cluster that this node has left. Afterwards
-/// they are dialled once a minute, or told when they connect. In milliseconds.
+/// Milliseconds for which non-members are dialled often, to tell a member removed by autoclean that it may return, a node
+/// that it was forced out, or a former cluster that this node has left. Afterwards they are dialled once a minute, or told
+/// when they connect.
 const EAGER_PERIOD: u64 = 24 * 3_600 * 1_000;
 const PAUSE_RARE: u64 = 60_000;
 /// Delay before the node with the greater identity dials, in milliseconds. It makes simultaneous dials rare.
 const GREATER_ID_DELAY: u64 = 150;
 /// Time after which a dial without an answer is abandoned, in milliseconds.
 const DIAL_LIMIT: u64 = 15_000;
-/// Time for which a link without a purpose stays open, in milliseconds.
+/// Milliseconds for which a link stays open that neither a member nor a join needs.
 const LINGER: u64 = 3_000;
-/// Time after which a duplicate of a member counts as gone, in milliseconds. A running one reconnects more often.
+/// Milliseconds after which a duplicate process of a member counts as gone. A running duplicate reconnects more often.
 const DUPLICATE_MEMORY: u64 = 10_000;
-/// Number of consecutive connections that a node closes at once, after which it counts as rejecting this one.
+/// Number of consecutive connections that a peer closes at once, after which it counts as rejecting this node.
 const REJECTIONS_MIN: u32 = 5;
 
 /// The state of the dials to one name.
 #[derive(Debug, Default)]
-pub(crate) struct Dial {
+pub(crate) struct DialState {
     next_at: u64,
     pause: u64,
     pause_min: u64,
@@ -43,13 +43,14 @@ pub(crate) struct Dial {
 /// The connection to another member, for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberLink {
-    /// Its identity.
+    /// The identity of the member.
     pub id: NodeId,
-    /// Its name.
+    /// The name of the member.
     pub name: NodeName,
     /// The state of the connection.
     pub state: LinkState,
-    /// Time since which it has this state, in milliseconds since 1970; `None` if it was not seen since the start of this process.
+    /// The time since which the link has this state, in milliseconds since 1970. `None` if this process has never seen the
+    /// member.
     pub since: Option<u64>,
     /// The reason why the member counts as down.
     pub down: Option<DownReason>,
@@ -64,11 +65,11 @@ pub struct MemberLink {
 /// The state of the connection to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkState {
-    /// The member serves, and is connected.
+    /// The member is running and connected.
     Connected,
-    /// Nothing arrives from it, but it may still run.
+    /// Nothing arrives from the member, but it may still run.
     Silent,
-    /// It does not run, or stays apart.
+    /// The member does not run, or stays apart after a partition.
     Down,
 }
 
@@ -94,7 +95,8 @@ impl Node {
                 down: peer.filter(|peer| !peer.running).and_then(|peer| peer.down_reason),
                 failure: self.dials.get(&member.name).and_then(|dial| dial.cause),
                 is_apart: peer.is_some_and(|peer| peer.is_apart),
-                waiting: peer.map_or((0, 0), |peer| (peer.lane.backlog() as u64, peer.lane.waiting())),
+                waiting: peer
+                    .map_or((0, 0), |peer| (peer.lane.backlog() as u64, peer.lane.unacknowledged_frames())),
             }
         };
         others.map(link).collect()
@@ -114,17 +116,19 @@ impl Node {
         let is_known = self.local.members.find(peer.id).is_some()
             || self.local.leave_notices.iter().any(|notice| notice.recipients.contains_key(&peer.id))
             || self.discovered.contains_key(&peer.name)
-            || self.vacancy().is_some_and(|vacancy| vacancy.members.contains(&peer.name))
+            || self
+                .replaced_member()
+                .is_some_and(|replaced_member| replaced_member.members.contains(&peer.name))
             || self.phase.join_target().is_some_and(|name| *name == peer.name);
         self.discovered.remove(&peer.name);
-        // If another node answers under this name, dialling it again is rarely of use. But the machine of a member may
-        // be replaced once more.
+        // If an unknown node answers under this name, dial it again only rarely. A member's name gets a shorter pause,
+        // because its machine may be replaced once more.
         let is_member_name = self.local.members.named(&peer.name).is_some();
         let pause_unknown = if is_member_name { PAUSE_NAME_MISMATCH } else { PAUSE_RARE };
         let pause = if is_known { PAUSE_MIN } else { pause_unknown };
-        if let Some((_, entry)) = self.dialled(dial) {
-            *entry = Dial { next_at: now.at + pause, pause: entry.pause, ..Dial::default() };
-            self.note_taken_address(peer, fx);
+        if let Some((_, entry)) = self.find_dial(dial) {
+            *entry = DialState { next_at: now.at + pause, pause: entry.pause, ..DialState::default() };
+            self.handle_reused_address(peer, fx);
         }
         if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id {
             fx.close(link);
@@ -133,12 +137,12 @@ impl Node {
         let dialled_by = if dial.is_some() { self.local.id } else { peer.id };
         if !self.admit_link(peer, dialled_by, fx) {
             fx.close(link);
-            return self.finish(fx);
+            return self.finish_input(fx);
         }
-        let epoch = self.epoch();
+        let epoch = self.new_lane_epoch();
         let known = self.peers.entry(peer.id).or_insert_with(|| Peer::new(peer, epoch, now.at));
         known.name = peer.name.clone();
-        // A member that this node has admitted stays one, even if its handshake began before and shows its former
+        // A node that this node has admitted stays a member, even if its handshake began earlier and shows its former
         // cluster.
         if known.cluster != self.local.cluster {
             known.cluster = peer.cluster;
@@ -158,15 +162,15 @@ impl Node {
             fx.event(Event::FurtherCookie(Box::new(peer.clone())));
         }
         self.topology_changed = true;
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     /// Decides whether the new connection is accepted. If so, the existing one is closed.
     fn admit_link(&mut self, peer: &handshake::Peer, dialled_by: NodeId, fx: &mut dyn Effects) -> bool {
         let Some(known) = self.peers.get_mut(&peer.id) else { return true };
         if known.incarnation > peer.incarnation {
-            // Connections that an earlier incarnation had begun before it ended arrive within moments. Later ones show
-            // that it is still running.
+            // Connections that an earlier incarnation had begun before it ended arrive within moments. Later connections
+            // show that it is still running.
             let is_old = known.link.is_some_and(|link| self.now.at - link.since >= CROSSING);
             if is_old && known.duplicate_at.replace(self.now.at).is_none() {
                 fx.event(Event::DuplicateNode(known.name.clone()));
@@ -175,13 +179,14 @@ impl Node {
         }
         if known.incarnation < peer.incarnation {
             self.mark_down(peer.id, DownReason::Restarted, fx);
-            let epoch = self.epoch();
+            let epoch = self.new_lane_epoch();
             if let Some(known) = self.peers.get_mut(&peer.id) {
                 known.copy.clear(peer.id, fx);
-                known.start_over(epoch);
+                known.reset_lane(epoch);
                 known.flaps = Default::default();
                 known.incarnation = peer.incarnation;
-                // It may have been admitted and have ended before it knew.
+                // Use the cluster from the handshake: the peer may have been admitted, and have ended before it learned
+                // that.
                 known.cluster = peer.cluster;
                 known.is_apart = false;
                 known.duplicate_at = None;
@@ -190,10 +195,10 @@ impl Node {
             return true;
         }
         if let Some(link) = known.link {
-            if !newer_wins(dialled_by, link.dialled_by, self.now.at - link.since) {
+            if !should_replace_connection(dialled_by, link.dialled_by, self.now.at - link.since) {
                 return false;
             }
-            self.unlink(peer.id, fx);
+            self.close_link(peer.id, fx);
         }
         true
     }
@@ -221,13 +226,15 @@ impl Node {
         peer.lane.disconnected();
         peer.lost_at = now.at;
         let (name, stopping) = (peer.name.clone(), peer.is_stopping);
-        let is_stranger = self.local.members.find(id).is_none();
+        let is_unverified = self.local.members.find(id).is_none();
         let is_removed = self.local.members.all().all(|m| m.name != name || m.state.is_final());
         match self.dials.get_mut(&name) {
-            // The long pause after another node has answered under this name stays.
-            Some(dial) if is_stranger && dial.next_at > now.at + PAUSE_NAME_MISMATCH && is_removed => {}
-            Some(dial) if age > PAUSE_MAX => *dial = Dial { next_at: now.at + delay, ..Dial::default() },
-            // A node may die right after its start. Its clients wait until a dial has shown that.
+            // Keep the long pause that was set when another node answered under this name.
+            Some(dial) if is_unverified && dial.next_at > now.at + PAUSE_NAME_MISMATCH && is_removed => {}
+            Some(dial) if age > PAUSE_MAX => {
+                *dial = DialState { next_at: now.at + delay, ..DialState::default() }
+            }
+            // Dial again soon: a node may die right after its start, and its clients wait until a dial has shown that.
             Some(dial) if peer.running && !is_early_close => {
                 dial.next_at = dial.next_at.min(now.at + PAUSE_MIN + delay)
             }
@@ -239,14 +246,14 @@ impl Node {
         self.link_lost(id, fx);
         self.forget_if_unrelated(id);
         self.topology_changed = true;
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     /// A dial has failed. `NodeDown` means that the host has refused the connection.
     pub fn dial_failed(&mut self, dial: DialId, cause: Cause, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         let jitter = self.rng.random_range(0..=50);
-        let Some((name, entry)) = self.dialled(Some(dial)) else { return };
+        let Some((name, entry)) = self.find_dial(Some(dial)) else { return };
         entry.in_flight = None;
         entry.pause = (entry.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX).max(entry.pause_min);
         let pause = if cause == Cause::NameMismatch { PAUSE_NAME_MISMATCH } else { entry.pause };
@@ -262,7 +269,7 @@ impl Node {
         }
         self.fail_join_to(&name, cause, fx);
         self.topology_changed = true;
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     /// The host of a member refuses connections, so the process of the member has ended.
@@ -279,7 +286,7 @@ impl Node {
     }
 
     /// The name that `dial` is for, and the state of its dials.
-    fn dialled(&mut self, dial: Option<DialId>) -> Option<(NodeName, &mut Dial)> {
+    fn find_dial(&mut self, dial: Option<DialId>) -> Option<(NodeName, &mut DialState)> {
         let found =
             self.dials.iter_mut().find(|(_, entry)| entry.in_flight.is_some_and(|(id, _)| Some(id) == dial));
         found.map(|(name, entry)| (name.clone(), entry))
@@ -326,8 +333,9 @@ impl Node {
                 .filter(|name| self.linked_by_name(name).is_none())
                 .map(|name| (name.clone(), 0)),
         );
-        // Their rosters show when they no longer miss a member of this name.
-        let missed_by = self.vacancy().into_iter().flat_map(|vacancy| &vacancy.members);
+        // Dial the cluster of the replaced member. Its member lists show when it no longer misses a member of this name.
+        let missed_by =
+            self.replaced_member().into_iter().flat_map(|replaced_member| &replaced_member.members);
         wanted.extend(
             missed_by.filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)),
         );
@@ -355,7 +363,7 @@ impl Node {
             let dial = self
                 .dials
                 .entry(name.clone())
-                .or_insert_with(|| Dial { next_at: at + delay, ..Dial::default() });
+                .or_insert_with(|| DialState { next_at: at + delay, ..DialState::default() });
             dial.pause_min = pause_min;
             if dial.in_flight.is_some_and(|(_, since)| at.saturating_sub(since) > DIAL_LIMIT) {
                 dial.in_flight = None;
@@ -374,12 +382,13 @@ impl Node {
     }
 
     pub(super) fn dials_wake_at(&self) -> Option<u64> {
-        let wake = |dial: &Dial| dial.in_flight.map_or(dial.next_at, |(_, since)| since + DIAL_LIMIT + 1);
+        let wake =
+            |dial: &DialState| dial.in_flight.map_or(dial.next_at, |(_, since)| since + DIAL_LIMIT + 1);
         self.dials.values().map(wake).min().map(|at| at.max(self.now.at + 1))
     }
 
     /// Closes the link to a peer.
-    pub(super) fn unlink(&mut self, id: NodeId, fx: &mut dyn Effects) {
+    pub(super) fn close_link(&mut self, id: NodeId, fx: &mut dyn Effects) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if let Some(link) = peer.link.take() {
             peer.lane.disconnected();
@@ -389,9 +398,9 @@ impl Node {
         }
     }
 
-    pub(super) fn close_all(&mut self, fx: &mut dyn Effects) {
+    pub(super) fn close_all_links(&mut self, fx: &mut dyn Effects) {
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
-            self.unlink(id, fx);
+            self.close_link(id, fx);
         }
     }
 

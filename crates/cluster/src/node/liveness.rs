@@ -7,15 +7,15 @@ use super::*;
 const QUIET_AFTER: u64 = 600;
 /// Time without input after which a link is replaced although its node is alive, in milliseconds.
 const LINK_SILENCE_MAX: u64 = 12_000;
-/// Delay of a tick from which on this process is assumed to have been suspended, in milliseconds.
+/// Minimum delay of a tick at which this process is assumed to have been suspended, in milliseconds.
 const SUSPENSION_MIN: u64 = 300;
 
 impl Node {
-    /// A peer was heard on a connection that is not driven by this machine. It is alive, whatever the state of its
-    /// link.
-    pub fn heard(&mut self, id: NodeId, now: Now) {
+    /// Reports that a peer was heard on another connection, such as a data lane. The peer is alive, whatever the state of
+    /// its control link.
+    pub fn record_peer_activity(&mut self, id: NodeId, now: Now) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.heard(now.at);
+            peer.record_activity(now.at);
         }
     }
 
@@ -25,13 +25,13 @@ impl Node {
             |peer: &&mut Peer| at >= peer.sent_at + HEARTBEAT || at >= peer.heartbeat_at + 2 * HEARTBEAT;
         for peer in self.peers.values_mut().filter(|peer| peer.lane.is_up()).filter(is_due) {
             peer.heartbeat_at = at;
-            // A full lane is being written anyway.
+            // A full lane needs no heartbeat, because it is sending other frames.
             let _ = peer.lane.push(frame::HEARTBEAT, &at.to_be_bytes());
         }
     }
 
     /// Reports quiet links, and counts silent members as down.
-    pub(super) fn end_silent_peers(&mut self, fx: &mut dyn Effects) {
+    pub(super) fn mark_silent_peers_down(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
         let silent = |(id, peer): (&NodeId, &Peer)| peer.is_silent(at, self.swim.alive(*id)).then_some(*id);
         for (id, peer) in &self.peers {
@@ -53,7 +53,7 @@ impl Node {
             |peer: &Peer| peer.link.is_some() && at.saturating_sub(peer.link_heard_at) > LINK_SILENCE_MAX;
         let dead: Vec<_> = self.peers.iter().filter(|(_, peer)| dead(peer)).map(|(id, _)| *id).collect();
         for id in dead {
-            self.unlink(id, fx);
+            self.close_link(id, fx);
             self.link_lost(id, fx);
             self.topology_changed = true;
         }
@@ -68,18 +68,18 @@ impl Node {
             (peer.link.is_some() && !has_purpose && peer.linger_until <= self.now.at).then_some(*id)
         };
         for id in self.peers.iter().filter_map(is_idle).collect::<Vec<_>>() {
-            self.unlink(id, fx);
+            self.close_link(id, fx);
             self.forget_if_unrelated(id);
         }
     }
 
     /// Counts a member as down.
     pub(super) fn mark_down(&mut self, id: NodeId, how: DownReason, fx: &mut dyn Effects) {
-        self.unlink(id, fx);
-        let epoch = self.epoch();
+        self.close_link(id, fx);
+        let epoch = self.new_lane_epoch();
         let at = self.now.at;
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.start_over(epoch);
+        peer.reset_lane(epoch);
         peer.lost_at = at;
         self.topology_changed = true;
         if !std::mem::take(&mut peer.running) {
@@ -93,7 +93,7 @@ impl Node {
         self.update_partition(fx);
     }
 
-    /// After this process was suspended, the silence of the others means nothing: their timers start again.
+    /// Restarts the silence timers of the peers after this process was suspended, because it could not hear them meanwhile.
     pub(super) fn discount_suspension(&mut self, now: Now) {
         let slept = now.at.saturating_sub(self.now.at);
         if slept > TICK + SUSPENSION_MIN {

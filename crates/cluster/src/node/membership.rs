@@ -1,11 +1,11 @@
 //! The member set: changes of it, and its exchange with the peers.
 
 use super::*;
-use crate::member::Change;
+use crate::member::MemberChange;
 use crate::wire::{Reader, put, put_u64};
 
 impl Node {
-    pub(super) fn write_member(
+    pub(super) fn set_member_state(
         &mut self,
         member: Member,
         state: State,
@@ -20,7 +20,7 @@ impl Node {
     pub(super) fn merge_member(&mut self, mut record: Member, by: Option<CommandId>, fx: &mut dyn Effects) {
         self.clock.observe(record.stamp, self.now);
         self.correct_record(&mut record);
-        let Some(Change { before, record }) = self.local.members.merge(record) else { return };
+        let Some(MemberChange { before, record }) = self.local.members.merge(record) else { return };
         self.persist_due = true;
         self.members_changed = true;
         self.topology_changed = true;
@@ -29,7 +29,8 @@ impl Node {
             return;
         }
         if before.is_none() && state == State::Member && name == self.local.name {
-            // An earlier join of this host has reached only a node that was away at the next one.
+            // Another identity with this node's name: an earlier join of this host reached only a node that was absent at
+            // the next join.
             if let Some(twin) = self.local.members.find(id).cloned() {
                 let stamp = self.clock.tick(self.local.id, Some(twin.stamp), self.now);
                 self.local.members.merge(Member { state: State::Cleaned, stamp, ..twin });
@@ -47,7 +48,7 @@ impl Node {
             (false, true) => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.is_greeted = false;
-                    // A new lane tells the node that its casts are lost, so it repeats them.
+                    // A new lane tells the node that its one-way messages (casts) were lost, so that it repeats them.
                     if peer.has_dropped_casts && before.is_some_and(|before| before.state == State::Cleaned) {
                         self.mark_down(id, DownReason::Silent, fx);
                     }
@@ -83,23 +84,23 @@ impl Node {
     pub(super) fn send_members(&mut self) {
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
             self.send_members_to(id);
-            self.send_roster(id);
+            self.send_member_list(id);
         }
     }
 
     pub(super) fn send_members_to(&mut self, id: NodeId) {
         if self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster && !peer.is_apart) {
             let mut body = Vec::new();
-            self.write_members(&mut body);
-            // If the lane is full, the digests of the next second find the difference.
+            self.encode_members(&mut body);
+            // If the lane is full, the next exchange of digests, a second later, finds the difference.
             let _ = self.send(id, frame::MEMBERS, &body);
         }
     }
 
-    pub(super) fn write_members(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode_members(&self, out: &mut Vec<u8>) {
         put(out, 1, &self.local.cluster.encode());
         self.local.members.encode(2, out);
-        put_u64(out, 3, self.ran_for(self.now));
+        put_u64(out, 3, self.cluster_running_time(self.now));
     }
 
     pub(super) fn handle_members(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
@@ -109,8 +110,8 @@ impl Node {
         }
         let own = self.local.id;
         let own_removal = records.iter().find(|record| record.id == own && record.state.is_final());
-        // A node that was removed has no say about the members. The exception: each node has forced out the other while
-        // they were disconnected. Then the later removal counts.
+        // Ignore the member set of a node that was removed. The exception: each node has forced out the other while they
+        // were disconnected. Then the later removal counts.
         let removed_at = self.local.members.find(from).filter(|m| m.state.is_final()).map(|m| m.stamp);
         if removed_at.is_some_and(|stamp| own_removal.is_none_or(|own| own.stamp < stamp)) {
             return;
@@ -121,19 +122,21 @@ impl Node {
             peer.cluster = cluster;
         }
         if let Some(removal) = own_removal {
-            // A returning member may know no other node that could tell it.
+            // Store a leave notice, because a returning member may know no other node that could tell it of the removal.
             self.local.add_own_leave_notice(removal);
             let by = self.peers.get(&from).map_or_else(|| self.local.name.clone(), |peer| peer.name.clone());
             let mut leave_command = None;
             match &self.phase {
-                Phase::Joining(join) => fx.reply(join.command, Outcome::Failed(Cause::JoinInProgress)),
-                Phase::Leaving(command, _) => leave_command = Some(*command),
-                Phase::Stable | Phase::Wiping(_) => {}
+                MembershipPhase::Joining(join) => {
+                    fx.reply(join.command, Outcome::Failed(Cause::JoinInProgress))
+                }
+                MembershipPhase::Leaving(command, _) => leave_command = Some(*command),
+                MembershipPhase::Stable | MembershipPhase::Wiping(_) => {}
             }
             self.local.discovery = self.discovery_after_removal(removal);
-            return self.wipe(Wipe::ForcedOut { by }, AfterWipe::Alone(leave_command), fx);
+            return self.wipe(WipeReason::ForcedOut { by }, AfterWipe::Alone(leave_command), fx);
         }
-        self.merge_ran_for(body);
+        self.merge_cluster_running_time(body);
         for record in records {
             self.merge_member(record, None, fx);
         }

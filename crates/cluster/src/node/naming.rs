@@ -21,7 +21,7 @@ impl Setup {
 }
 
 /// The state of this node under the configured name.
-pub(super) fn under_configured_name(
+pub(super) fn apply_configured_name(
     local: LocalState,
     setup: &Setup,
     rng: &mut StdRng,
@@ -39,7 +39,7 @@ pub(super) fn under_configured_name(
     }
 }
 
-/// A node that was alone gets another name. Its data may be a copy of a node that still runs, so it gets a new
+/// Returns the state for a single node that was renamed. Its data may be a copy of a node that still runs, so it gets a new
 /// identity, and a cluster that counts as younger.
 fn with_new_identity(was: LocalState, name: NodeName, rng: &mut StdRng, now: Now) -> LocalState {
     let mut local = LocalState::new(name, was.incarnation, rng, now);
@@ -48,7 +48,7 @@ fn with_new_identity(was: LocalState, name: NodeName, rng: &mut StdRng, now: Now
 }
 
 /// Lists this node as a member under its name, unless it has left.
-pub(super) fn claim_name(local: &mut LocalState, clock: &mut Clock, now: Now) {
+pub(super) fn claim_name(local: &mut LocalState, clock: &mut HybridClock, now: Now) {
     let held = local.members.find(local.id).cloned();
     let is_listed = |m: &Member| m.state.is_final() || (m.state == State::Member && m.name == local.name);
     if held.as_ref().is_some_and(is_listed) {
@@ -61,7 +61,7 @@ pub(super) fn claim_name(local: &mut LocalState, clock: &mut Clock, now: Now) {
     if held.is_none_or(|held| held.name == local.name) {
         return;
     }
-    // The member that had this address must have moved. It is not listed until it returns from its new address.
+    // Another member that had this address must have moved. It is not listed until it returns from its new address.
     let others = local.members.members().filter(|m| m.name == local.name && m.id != local.id);
     for other in others.cloned().collect::<Vec<_>>() {
         let stamp = clock.tick(local.id, Some(other.stamp), now);
@@ -79,11 +79,11 @@ impl Node {
             self.discovered.insert(name.clone(), now.at + DISCOVERED_FOR);
             self.topology_changed = true;
         }
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
-    /// Corrects a record about a node that this one knows better: about itself, or about a serving member that another
-    /// node has removed by autoclean.
+    /// Corrects a member record that this node knows to be wrong: one about this node itself, or about a running member that
+    /// another node has removed by autoclean.
     pub(super) fn correct_record(&mut self, record: &mut Member) {
         let name = if record.id == self.local.id {
             &self.local.name
@@ -94,7 +94,7 @@ impl Node {
             }
         };
         let is_right = record.state == State::Member && record.name == *name;
-        if !is_right && !record.state.is_final() && self.local.members.takes(record) {
+        if !is_right && !record.state.is_final() && self.local.members.would_accept(record) {
             record.name = name.clone();
             record.state = State::Member;
             record.stamp = self.clock.tick(self.local.id, Some(record.stamp), self.now);

@@ -19,7 +19,7 @@ impl Node {
         self.is_partitioned = !names.is_empty();
     }
 
-    /// The other side stays apart after a partition (autoheal is off there). It does not serve this node, but the link
+    /// Handles a peer that stays apart after a partition, as autoheal is off there. The peer counts as down, but the link
     /// remains, so that an operator's `cluster heal` arrives.
     pub(super) fn mark_apart(&mut self, id: NodeId, fx: &mut dyn Effects) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
@@ -33,7 +33,7 @@ impl Node {
         self.update_partition(fx);
     }
 
-    pub(super) fn heal(&mut self) {
+    pub(super) fn heal_partition(&mut self) {
         for id in self.cluster_peers() {
             let _ = self.send(id, frame::HEAL, &[]);
             self.heal_with(id);

@@ -9,15 +9,15 @@ use crate::effects::{DownReason, LinkId, MapId};
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::name::NodeName;
 use crate::replica::MapTransfer;
-use crate::table::{Feed, TableCopy};
+use crate::table::{PeerCursor, TableCopy};
 
 /// Times of silence after which a peer counts as down, in milliseconds.
 const SILENCE: SilenceLimits = SilenceLimits { unconfirmed: 1_650, confirmed: 1_200, without_link: 1_500 };
-/// The same on a link that loses packets. There both the link and the failure detector are often wrong, and a late
+/// The silence limits on a link that loses packets. There both the link and the failure detector are often wrong, and a late
 /// decision is better than a wrong one.
 const SILENCE_LOSSY: SilenceLimits =
     SilenceLimits { unconfirmed: 8_000, confirmed: 6_000, without_link: 8_000 };
-/// The same on a flapping link.
+/// The silence limits on a flapping link.
 const SILENCE_FLAPPING: SilenceLimits =
     SilenceLimits { unconfirmed: 2_000, confirmed: 2_000, without_link: 2_000 };
 /// Heartbeats arrive every 400 ms. A longer silence than this is packet loss or an outage, and the [`FlapDetector`]
@@ -28,8 +28,8 @@ const LOSSY_FOR: u64 = 60_000;
 /// Limits of a control lane. Bulk transfers leave [`super::BULK_RESERVE`] of the buffer free.
 const LIMITS: Limits = Limits { buffer_bytes_max: 8 * 1024 * 1024, frame_bytes_max: 32 * 1024 * 1024 };
 
-/// Times of silence after which a peer counts as down: without any hint, if the failure detector has no answer from it
-/// either, and if it has no link.
+/// Times of silence after which a peer counts as down: `unconfirmed` without any other sign, `confirmed` if the failure
+/// detector has no answer from the peer either, and `without_link` if the peer has no link.
 struct SilenceLimits {
     unconfirmed: u64,
     confirmed: u64,
@@ -52,47 +52,47 @@ pub(crate) struct Peer {
     pub cluster: ClusterId,
     pub lane: Lane,
     pub link: Option<Link>,
-    /// Whether it serves, as far as this node knows.
+    /// Whether the peer is running, as far as this node knows.
     pub running: bool,
-    /// Whether it has been sent the frames that even nodes outside the cluster get once per connection.
+    /// Whether the peer was sent the frames that every node gets once per connection, even outside the cluster.
     pub is_introduced: bool,
     /// Whether the exchange between members has started on the current lane.
     pub is_greeted: bool,
-    /// Whether casts on the current lane were dropped, as it did not count as a member.
+    /// Whether one-way messages on the current lane were dropped, because the peer did not count as a member.
     pub has_dropped_casts: bool,
-    /// Whether it stays apart after a partition.
+    /// Whether the peer stays apart after a partition.
     pub is_apart: bool,
-    /// Whether it has announced that it stops.
+    /// Whether the peer has announced its stop.
     pub is_stopping: bool,
     /// Time at which an earlier incarnation that still runs was last refused.
     pub duplicate_at: Option<u64>,
-    /// Number of consecutive connections that it closed before it sent a frame.
+    /// Number of consecutive connections that the peer closed before it sent a frame.
     pub early_closes: u32,
     pub down_reason: Option<DownReason>,
-    /// Whether its process is known to have ended: after a silence, its host refused a connection.
+    /// Whether the peer's process is known to have ended: after a silence, its host refused a connection.
     pub has_ended: bool,
     /// Time at which the link was lost or the peer counted as down.
     pub lost_at: u64,
-    /// Time at which it was last heard, on its link or otherwise.
+    /// Time at which the peer was last heard, on its control link or on another connection.
     pub heard_at: u64,
-    /// Time of the last input on its link.
+    /// Time of the last input on the peer's control link.
     pub link_heard_at: u64,
     pub sent_at: u64,
-    /// Milliseconds by which its wall clock is ahead of this node's.
+    /// Milliseconds by which the peer's wall clock is ahead of this node's.
     pub clock_ahead: i64,
-    /// Time of the last heartbeat sent to it.
+    /// Time of the last heartbeat sent to the peer.
     pub heartbeat_at: u64,
     pub flaps: FlapDetector,
-    /// The link counts as lossy until then.
+    /// The time until which the link counts as lossy.
     lossy_until: u64,
-    pub feed: Feed,
+    pub feed: PeerCursor,
     pub copy: TableCopy,
     pub map_sync: VecDeque<MapTransfer>,
-    /// Whether it has requested all maps and waits for the end marker.
+    /// Whether the peer has requested all maps and waits for the end marker.
     pub wants_all_maps: bool,
     /// Number of consecutive comparisons in which the digests of a map differed.
     pub mismatches: BTreeMap<MapId, u32>,
-    /// Time at which a link without a purpose is closed.
+    /// Time at which the link is closed if neither a member nor a join needs it.
     pub linger_until: u64,
 }
 
@@ -122,7 +122,7 @@ impl Peer {
             heartbeat_at: at,
             flaps: FlapDetector::default(),
             lossy_until: 0,
-            feed: Feed::default(),
+            feed: PeerCursor::default(),
             copy: TableCopy::default(),
             map_sync: VecDeque::new(),
             wants_all_maps: false,
@@ -131,19 +131,19 @@ impl Peer {
         }
     }
 
-    /// Forgets everything that was sent to it, because its process is a new one or was down.
-    pub fn start_over(&mut self, epoch: u64) {
+    /// Forgets everything that was sent to the peer, because it has restarted or was down.
+    pub fn reset_lane(&mut self, epoch: u64) {
         self.lane = Lane::new(epoch, LIMITS);
         self.is_greeted = false;
         self.has_dropped_casts = false;
         self.is_stopping = false;
-        self.feed = Feed::default();
+        self.feed = PeerCursor::default();
         self.map_sync.clear();
         self.wants_all_maps = false;
         self.mismatches.clear();
     }
 
-    /// Whether it does not serve but may still be running, out of reach.
+    /// Whether the peer counts as down, but may still be running out of reach.
     pub fn may_be_alive(&self) -> bool {
         !self.running
             && self.link.is_none()
@@ -151,7 +151,7 @@ impl Peer {
             && !self.has_ended
     }
 
-    pub fn heard(&mut self, at: u64) {
+    pub fn record_activity(&mut self, at: u64) {
         let gap = at.saturating_sub(self.heard_at);
         if gap > LOSSY_SILENCE {
             self.flaps.silence_ended(gap, at, at >= self.lossy_until);
@@ -160,14 +160,14 @@ impl Peer {
         self.heard_at = at;
     }
 
-    pub fn heard_on_link(&mut self, at: u64) {
-        self.heard(at);
+    pub fn record_link_activity(&mut self, at: u64) {
+        self.record_activity(at);
         if at.saturating_sub(std::mem::replace(&mut self.link_heard_at, at)) > LOSSY_SILENCE {
             self.flaps.link_resumed(at);
         }
     }
 
-    /// Whether it has been silent for so long that it counts as down. `detected_alive`: the view of the failure
+    /// Whether the peer has been silent for so long that it counts as down. `detected_alive` is the view of the failure
     /// detector.
     pub fn is_silent(&self, at: u64, detected_alive: Option<bool>) -> bool {
         let limits = if at >= self.lossy_until {

@@ -5,17 +5,17 @@ use super::*;
 
 /// The phase of this node's membership.
 #[derive(Debug)]
-pub(crate) enum Phase {
+pub(crate) enum MembershipPhase {
     /// No change is in progress.
     Stable,
     Joining(Join),
     /// The node leaves at that time, unless all others have left by then.
     Leaving(CommandId, u64),
-    /// The consumer is wiping its data. There are no links meanwhile.
+    /// The layers above this crate are wiping their data. There are no links meanwhile.
     Wiping(AfterWipe),
 }
 
-/// The continuation once the local data is wiped.
+/// The action to take once the local data is wiped.
 #[derive(Debug, Clone)]
 pub(crate) enum AfterWipe {
     Join(Join),
@@ -23,7 +23,7 @@ pub(crate) enum AfterWipe {
     Alone(Option<CommandId>),
 }
 
-impl Phase {
+impl MembershipPhase {
     pub fn is_wiping(&self) -> bool {
         matches!(self, Self::Wiping(_))
     }
@@ -60,14 +60,14 @@ impl Phase {
 
 impl Node {
     /// Whether this node is joining, leaving, or admitting another node.
-    pub(super) fn is_busy(&mut self) -> bool {
+    pub(super) fn is_changing_membership(&mut self) -> bool {
         let at = self.now.at;
         self.join_grants.retain(|_, until| *until > at);
-        !matches!(self.phase, Phase::Stable) || !self.join_grants.is_empty()
+        !matches!(self.phase, MembershipPhase::Stable) || !self.join_grants.is_empty()
     }
 
-    /// Closes all links and has the consumer wipe its data.
-    pub(super) fn wipe(&mut self, why: Wipe, then: AfterWipe, fx: &mut dyn Effects) {
+    /// Closes all links, and asks the driver to wipe the local data.
+    pub(super) fn wipe(&mut self, why: WipeReason, then: AfterWipe, fx: &mut dyn Effects) {
         self.flush(fx);
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
             self.mark_down(id, DownReason::Left, fx);
@@ -85,26 +85,29 @@ impl Node {
         for (command, _, _) in std::mem::take(&mut self.force_leaves) {
             fx.reply(command, Outcome::Done);
         }
-        self.phase = Phase::Wiping(then);
+        self.phase = MembershipPhase::Wiping(then);
         fx.wipe(&why);
     }
 
-    /// The consumer has moved its data aside. This node gets a new identity.
-    pub fn wiped(&mut self, now: Now, fx: &mut dyn Effects) {
+    /// Reports that the driver has moved the local data aside. This node gets a new identity.
+    pub fn finish_wipe(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
-        let Phase::Wiping(then) = std::mem::replace(&mut self.phase, Phase::Stable) else { return };
+        let MembershipPhase::Wiping(then) = std::mem::replace(&mut self.phase, MembershipPhase::Stable)
+        else {
+            return;
+        };
         let new = LocalState::new(self.local.name.clone(), self.local.incarnation, &mut self.rng, now);
         let was = std::mem::replace(&mut self.local, new);
         self.local = LocalState {
             leave_notices: was.leave_notices,
             discovery: was.discovery,
-            vacancy: was.vacancy,
+            replaced_member: was.replaced_member,
             disowned: was.disowned,
             ..self.local.clone()
         };
         self.local.disown(was.id);
         self.has_data = false;
-        self.set_ran_for(0);
+        self.set_cluster_running_time(0);
         self.cluster_created_at = Some(now.at);
         let stamp = self.clock.tick(self.local.id, None, now);
         let (id, name) = (self.local.id, self.local.name.clone());
@@ -112,13 +115,13 @@ impl Node {
         let seed = StdRng::from_seed(self.rng.random());
         self.swim = Swim::new(id, self.local.incarnation, seed);
         self.swim_out.clear();
-        self.owner = Owner::new(self.local.incarnation, &self.tables);
+        self.owner = OwnedTables::new(self.local.incarnation, &self.tables);
         self.persist_due = true;
         self.topology_changed = true;
         fx.event(Event::Identity);
         match then {
             AfterWipe::Join(join) => {
-                self.phase = Phase::Joining(join.wiped(now));
+                self.phase = MembershipPhase::Joining(join.after_wipe(now));
             }
             AfterWipe::Alone(command) => {
                 if let Some(command) = command {
@@ -126,17 +129,17 @@ impl Node {
                 }
             }
         }
-        self.finish(fx);
+        self.finish_input(fx);
     }
 
     pub(super) fn expire_membership_changes(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
-        if let Phase::Leaving(command, until) = self.phase
+        if let MembershipPhase::Leaving(command, until) = self.phase
             && until <= at
         {
             self.leave_after_others(command, fx);
         }
-        if let Phase::Joining(join) = &self.phase
+        if let MembershipPhase::Joining(join) = &self.phase
             && join.give_up_at <= at
         {
             // An admitted node is a member, whether or not the rest of the data has arrived.

@@ -10,20 +10,20 @@ const LARGE_RECORDS: u64 = 2_000;
 /// Milliseconds without a chunk after which a repair counts as done. Each peer sends a digest within that time.
 const QUIET_MS: u64 = 1_200;
 
-/// The large maps, each with the peer of its last repair and the end of that.
+/// For each large map: the peer of its last repair, and the time at which that repair ends.
 #[derive(Default)]
-pub(super) struct Repairs(BTreeMap<MapId, Option<(NodeId, u64)>>);
+pub(super) struct MapRepairs(BTreeMap<MapId, Option<(NodeId, u64)>>);
 
-impl Repairs {
-    /// Takes the size of a map on any node.
-    pub fn note_size(&mut self, map: MapId, records: u64) {
+impl MapRepairs {
+    /// Records the size of a map, as this node or any peer has it.
+    pub fn record_map_size(&mut self, map: MapId, records: u64) {
         if records >= LARGE_RECORDS {
             self.0.entry(map).or_default();
         }
     }
 
     /// Returns true if a repair with this peer may begin. The last peer waits longer, so that the others get their turn.
-    pub fn begin(&mut self, map: MapId, peer: NodeId, now: u64) -> bool {
+    pub fn try_begin(&mut self, map: MapId, peer: NodeId, now: u64) -> bool {
         let Some(last) = self.0.get_mut(&map) else { return true };
         let is_free =
             last.is_none_or(|(other, until)| now >= until + if other == peer { QUIET_MS } else { 0 });
@@ -33,7 +33,7 @@ impl Repairs {
         is_free
     }
 
-    /// A chunk of a repair has come.
+    /// Extends the deadline of a repair, because a chunk of it has arrived.
     pub fn extend(&mut self, map: MapId, peer: NodeId, now: u64) {
         if let Some(Some((other, until))) = self.0.get_mut(&map)
             && *other == peer

@@ -9,7 +9,7 @@ impl Node {
     /// with a later input.
     ///
     /// # Errors
-    /// The node does not serve or its lane is full. Nothing was sent.
+    /// The node is not running or its lane is full. Nothing was sent.
     pub fn request(
         &mut self,
         to: NodeId,
@@ -36,7 +36,7 @@ impl Node {
         };
         let message = [&request.number.to_be_bytes()[..], &[cause], body].concat();
         if let Err(cause) = self.send(request.from, frame::RESPONSE, &message) {
-            // If this fails too, the time limit ends the request.
+            // If the error response cannot be sent either, the time limit ends the request.
             let _ = self.send(
                 request.from,
                 frame::RESPONSE,
@@ -48,7 +48,7 @@ impl Node {
     /// Sends a one-way message to another node: in order, and at most once. It is sent with the next input.
     ///
     /// # Errors
-    /// The node does not serve or its lane is full. Nothing was sent.
+    /// The node is not running or its lane is full. Nothing was sent.
     pub fn cast(&mut self, to: NodeId, kind: u16, body: &[u8]) -> Result<(), Cause> {
         self.send_to_running(to, frame::CAST, &[&kind.to_be_bytes()[..], body].concat())
     }

@@ -14,22 +14,22 @@ use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.
 const LEAVE_NOTICES_MAX: usize = 16;
-/// Maximum number of disowned identities that are kept.
+/// Maximum number of identities that are kept in `LocalState::disowned`.
 const DISOWNED_MAX: usize = 32;
 
 /// Whether automatic discovery may join this node to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Discovery {
-    /// It may.
+pub enum DiscoveryMode {
+    /// Discovery may join this node to a cluster.
     #[default]
     On,
-    /// Not before the next start, because this node has left its cluster or was removed from it.
+    /// Discovery is off until the next start, because this node has left its cluster or was removed from it.
     OffUntilStart,
-    /// Not before an operator enables it or joins this node by command.
+    /// Discovery is off until an operator enables it or joins this node by command.
     Off,
 }
 
-impl Discovery {
+impl DiscoveryMode {
     /// The setting after this node has left a cluster. An operator's setting remains.
     pub(super) fn after_leave(self) -> Self {
         if self == Self::On { Self::OffUntilStart } else { self }
@@ -44,7 +44,7 @@ impl Discovery {
 /// The reason why a node cannot start with its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartError {
-    /// The data belongs to a member of a cluster that has another name.
+    /// The data belongs to a cluster member whose name differs from the configured name.
     NameChanged {
         /// The name known to the cluster.
         was: NodeName,
@@ -79,14 +79,14 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-/// The place of an absent member that has the name of this node.
+/// An absent member of another cluster that has the name of this node, and that this node has to replace.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Vacancy {
+pub struct ReplacedMember {
     /// The cluster that misses the member.
     pub cluster: ClusterId,
     /// The identity of the member.
     pub id: NodeId,
-    /// The other members, the one that has reported the vacancy first. Never empty.
+    /// The other members, beginning with the one that has reported the replaced member. Never empty.
     pub members: Vec<NodeName>,
 }
 
@@ -96,11 +96,11 @@ pub(crate) struct LeaveNotice {
     pub cluster: ClusterId,
     /// Time of the leave, in milliseconds since 1970.
     pub since: u64,
-    /// Final records: that of this node, and those that perhaps no other node knows.
+    /// The tombstone of this node, and other tombstones that perhaps no other node knows.
     pub records: Vec<Member>,
     pub recipients: BTreeMap<NodeId, NodeName>,
-    /// Whether a member of that cluster has confirmed it and tells the others. The remaining `recipients` still get it
-    /// when they connect.
+    /// Whether a member of that cluster has confirmed the notice and tells the others. The remaining `recipients` still get
+    /// the notice when they connect.
     pub is_confirmed: bool,
 }
 
@@ -113,12 +113,12 @@ pub(crate) struct LocalState {
     pub cluster: ClusterId,
     pub members: Members,
     pub leave_notices: Vec<LeaveNotice>,
-    pub discovery: Discovery,
+    pub discovery: DiscoveryMode,
     /// Milliseconds for which the cluster has run; `None` in the state of an earlier release.
     pub ran_for: Option<u64>,
-    pub vacancy: Option<Vacancy>,
-    /// Identities with the name of this node whose place it need not fill: its former ones, and removed or declined
-    /// ones. The oldest is first.
+    pub replaced_member: Option<ReplacedMember>,
+    /// Identities with the name of this node that it need not replace: its former identities, and removed or declined ones.
+    /// The oldest is first.
     pub disowned: Vec<NodeId>,
 }
 
@@ -140,9 +140,9 @@ impl LocalState {
             cluster: ClusterId { born_at: now.unix, id: cluster },
             members: Members::default(),
             leave_notices: Vec::new(),
-            discovery: Discovery::On,
+            discovery: DiscoveryMode::On,
             ran_for: Some(0),
-            vacancy: None,
+            replaced_member: None,
             disowned: Vec::new(),
         }
     }
@@ -170,17 +170,17 @@ impl LocalState {
         if let Some(ran_for) = self.ran_for {
             put_u64(&mut out, 9, ran_for);
         }
-        if let Some(vacancy) = &self.vacancy {
+        if let Some(replaced_member) = &self.replaced_member {
             put_with(&mut out, 10, |out| {
-                put(out, 1, &vacancy.cluster.encode());
-                put(out, 2, &vacancy.id.0);
-                vacancy.members.iter().for_each(|name| put(out, 3, name.as_str().as_bytes()));
+                put(out, 1, &replaced_member.cluster.encode());
+                put(out, 2, &replaced_member.id.0);
+                replaced_member.members.iter().for_each(|name| put(out, 3, name.as_str().as_bytes()));
             });
         }
         self.disowned.iter().for_each(|id| put(&mut out, 11, &id.0));
         // Release 66cae53 reads only field 7. All releases write it after the others, so a cut record lacks it.
-        put_u64(&mut out, 7, u64::from(self.discovery != Discovery::On));
-        put_u64(&mut out, 8, u64::from(self.discovery == Discovery::Off));
+        put_u64(&mut out, 7, u64::from(self.discovery != DiscoveryMode::On));
+        put_u64(&mut out, 8, u64::from(self.discovery == DiscoveryMode::Off));
         out
     }
 
@@ -188,7 +188,7 @@ impl LocalState {
         let (mut id, mut name, mut incarnation, mut cluster) = (None, None, None, None);
         let (mut members, mut leave_notices) = (Members::default(), Vec::new());
         let (mut stays_out, mut is_off) = (None, None);
-        let (mut ran_for, mut vacancy, mut disowned) = (None, None, Vec::new());
+        let (mut ran_for, mut replaced_member, mut disowned) = (None, None, Vec::new());
         let mut reader = Reader(bytes);
         while let Some((number, content)) = reader.field() {
             match number {
@@ -203,7 +203,7 @@ impl LocalState {
                 7 => stays_out = Some(as_u64(content)? != 0),
                 8 => is_off = Some(as_u64(content)? != 0),
                 9 => ran_for = as_u64(content),
-                10 => vacancy = Some(decode_vacancy(content)?),
+                10 => replaced_member = Some(decode_replaced_member(content)?),
                 11 => disowned.push(NodeId::from_slice(content)?),
                 _ => {}
             }
@@ -214,9 +214,9 @@ impl LocalState {
         // an operator can have set it.
         let is_off = is_off.unwrap_or_else(|| members.is_member(id) && members.members().nth(1).is_some());
         let discovery = match (stays_out?, is_off) {
-            (false, _) => Discovery::On,
-            (true, false) => Discovery::OffUntilStart,
-            (true, true) => Discovery::Off,
+            (false, _) => DiscoveryMode::On,
+            (true, false) => DiscoveryMode::OffUntilStart,
+            (true, true) => DiscoveryMode::Off,
         };
         let local = Self {
             id,
@@ -227,7 +227,7 @@ impl LocalState {
             leave_notices,
             discovery,
             ran_for,
-            vacancy,
+            replaced_member,
             disowned,
         };
         sound.then_some(local)
@@ -241,7 +241,7 @@ impl LocalState {
         self
     }
 
-    /// Notes that this node need not fill the place of that identity.
+    /// Records that this node need not replace the member with that identity.
     pub fn disown(&mut self, id: NodeId) {
         if !self.disowned.contains(&id) {
             self.disowned.push(id);
@@ -251,24 +251,24 @@ impl LocalState {
         }
     }
 
-    /// Whether this node need not fill the place of that identity. Earlier releases have kept only the leave notices.
+    /// Whether this node need not replace the member with that identity. Earlier releases have kept only the leave notices.
     pub fn has_disowned(&self, id: NodeId) -> bool {
         let mut ended = self.leave_notices.iter().flat_map(|notice| &notice.records);
         self.disowned.contains(&id) || ended.any(|record| record.id == id)
     }
 
-    /// Whether other nodes may know this one: members, and those removed by autoclean, which may return.
+    /// Whether other nodes may know this node: members, and nodes removed by autoclean, which may return.
     pub fn is_known_to_others(&self) -> bool {
         let may_know = |m: &Member| matches!(m.state, State::Member | State::Cleaned);
         self.members.all().any(|m| m.id != self.id && may_know(m))
     }
 
-    /// Adds a notice for all nodes that may still count this one as a member. `record` is its final record.
+    /// Adds a leave notice for all nodes that may still count this node as a member. `record` is the tombstone of this node.
     pub fn add_own_leave_notice(&mut self, record: &Member) {
         let recipients: BTreeMap<_, _> = self
             .members
             .all()
-            // A node that was forced out may not know it, and still count on this one.
+            // A node that was forced out may not know of its removal, and still count this node as a member.
             .filter(|m| m.id != record.id && !matches!(m.state, State::Left | State::Replaced))
             .map(|m| (m.id, m.name.clone()))
             .collect();
@@ -305,7 +305,7 @@ fn read_name(content: &[u8]) -> Option<NodeName> {
     std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok())
 }
 
-fn decode_vacancy(content: &[u8]) -> Option<Vacancy> {
+fn decode_replaced_member(content: &[u8]) -> Option<ReplacedMember> {
     let (mut cluster, mut id, mut members) = (None, None, Vec::new());
     let mut reader = Reader(content);
     while let Some((number, content)) = reader.field() {
@@ -316,7 +316,7 @@ fn decode_vacancy(content: &[u8]) -> Option<Vacancy> {
             _ => {}
         }
     }
-    Some(Vacancy { cluster: cluster?, id: id?, members })
+    Some(ReplacedMember { cluster: cluster?, id: id?, members })
 }
 
 fn decode_leave_notice(content: &[u8]) -> Option<LeaveNotice> {

@@ -1,7 +1,7 @@
 use super::harness::{Driver, Harness, RETAINED, ROUTES};
 use super::*;
-use crate::bus::handshake::{self, Purpose};
-use crate::effects::Wipe;
+use crate::bus::handshake::{self, ConnectionPurpose};
+use crate::effects::WipeReason;
 
 pub(super) fn cluster(count: usize, seed: u64) -> Harness {
     let mut harness = Harness::new(count, seed);
@@ -24,7 +24,7 @@ fn two_nodes_join_within_a_second_and_the_joiner_gets_everything() {
     harness.assert_one_cluster(&[0, 1]);
     assert_eq!(harness.retained(1, "kept").as_deref(), Some("yes"));
     assert_eq!(harness.retained(1, "gone"), None);
-    assert_eq!(harness.hosts[1].driver.wipes, [Wipe::Join(harness.hosts[0].name.clone())]);
+    assert_eq!(harness.hosts[1].driver.wipes, [WipeReason::Join(harness.hosts[0].name.clone())]);
     assert_eq!(harness.node(0).identity().cluster, harness.node(1).identity().cluster);
 }
 
@@ -75,7 +75,7 @@ fn a_dry_run_reports_the_effect_of_a_join_and_changes_nothing() {
     assert_eq!(other.join(3, 2), Outcome::Done);
     let outcome = other.command_and_wait(1, Command::JoinDryRun(other.hosts[2].name.clone()));
     let names = |ids: &[usize]| ids.iter().map(|i| other.hosts[*i].name.clone()).collect::<Vec<_>>();
-    let would = crate::effects::WouldJoin { members: names(&[2, 3]), leaves: names(&[0]) };
+    let would = crate::effects::JoinPreview { members: names(&[2, 3]), leaves: names(&[0]) };
     assert_eq!(outcome, Outcome::WouldJoin(would));
     other.run(5_000);
     other.assert_one_cluster(&[0, 1]);
@@ -140,7 +140,7 @@ fn a_node_can_leave_while_others_are_down_and_is_alone_afterwards() {
     harness.run(1_000);
     harness.assert_one_cluster(&[0, 1]);
     harness.assert_one_cluster(&[2]);
-    assert_eq!(harness.node(2).discovery(), Discovery::OffUntilStart);
+    assert_eq!(harness.node(2).discovery(), DiscoveryMode::OffUntilStart);
     assert_eq!(harness.command_and_wait(2, Command::Leave), Outcome::Failed(Cause::NodeNotInCluster));
     harness.kill(0);
     harness.run(3_000);
@@ -162,7 +162,7 @@ fn force_leave_wipes_a_running_member() {
     harness.run(500);
     harness.assert_one_cluster(&[0, 1]);
     harness.assert_one_cluster(&[2]);
-    assert!(matches!(harness.hosts[2].driver.wipes.last(), Some(Wipe::ForcedOut { .. })));
+    assert!(matches!(harness.hosts[2].driver.wipes.last(), Some(WipeReason::ForcedOut { .. })));
     assert_eq!(
         harness.command_and_wait(0, Command::ForceLeave(name)),
         Outcome::Failed(Cause::NodeNotInCluster)
@@ -249,7 +249,7 @@ fn when_two_nodes_force_each_other_out_during_a_partition_the_later_command_wins
     harness.run(3_000);
     harness.assert_one_cluster(&[0]);
     harness.assert_one_cluster(&[1]);
-    assert!(matches!(harness.hosts[0].driver.wipes.last(), Some(Wipe::ForcedOut { .. })));
+    assert!(matches!(harness.hosts[0].driver.wipes.last(), Some(WipeReason::ForcedOut { .. })));
     assert_ne!(harness.node(0).identity().cluster, harness.node(1).identity().cluster);
     assert_eq!(
         harness.retained(1, "k").as_deref(),
@@ -583,10 +583,13 @@ fn one_wrong_clock_does_not_move_the_common_time_ahead() {
         harness.run(3_000);
         for i in 0..count {
             let now = Now::new(harness.at, 1_000_000 + harness.at + harness.hosts[i].skew);
-            assert!(harness.node(i).common_time(now).abs_diff(1_000_000 + harness.at) < 2_000);
+            assert!(harness.node(i).cluster_time(now).abs_diff(1_000_000 + harness.at) < 2_000);
         }
         assert_eq!(
-            (harness.node(0).clocks_apart().count(), harness.node(1).clocks_apart().count()),
+            (
+                harness.node(0).peers_with_clock_skew().count(),
+                harness.node(1).peers_with_clock_skew().count()
+            ),
             (1, count - 1)
         );
         let ahead = |event: &&Event| matches!(event, Event::ClocksApart { ahead, .. } if *ahead > 0);
@@ -860,7 +863,7 @@ fn a_duplicate_member_is_reported_once_and_a_restart_is_not() {
         name: name.clone(),
         incarnation,
         cluster,
-        purpose: Purpose::Control,
+        purpose: ConnectionPurpose::Control,
         capabilities: 0,
         standing: Default::default(),
         version: 1,

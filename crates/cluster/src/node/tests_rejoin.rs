@@ -118,7 +118,7 @@ fn discovery_that_an_operator_has_switched_off_stays_off() {
             assert_eq!(harness.command_and_wait(1, commands[i].clone()), Outcome::Done);
         }
         restart(&mut harness, 1);
-        assert_eq!(harness.node(1).discovery(), Discovery::Off);
+        assert_eq!(harness.node(1).discovery(), DiscoveryMode::Off);
         harness.discover_for(10);
         harness.assert_one_cluster(&[1]);
         assert_eq!(harness.command_and_wait(1, Command::DiscoveryOn), Outcome::Done);
@@ -141,7 +141,10 @@ fn a_node_that_was_removed_while_it_was_down_joins_as_a_new_member() {
     harness.discover_for(8);
     harness.assert_one_cluster(&[0, 1, 2]);
     assert_ne!(harness.node(2).identity().id, before);
-    assert!(matches!(harness.hosts[2].driver.wipes[..], [.., Wipe::ForcedOut { .. }, Wipe::Join(_)]));
+    assert!(matches!(
+        harness.hosts[2].driver.wipes[..],
+        [.., WipeReason::ForcedOut { .. }, WipeReason::Join(_)]
+    ));
 }
 
 #[test]
@@ -325,9 +328,9 @@ fn the_state_of_release_66cae53_is_readable() {
     };
     let member = &harness.node(0).local;
     let alone = &Harness::new(1, 171).hosts.remove(0).node.expect("runs").local;
-    assert_eq!((record(member, 0), record(member, 1)), (Discovery::On, Discovery::Off));
-    assert_eq!((record(alone, 0), record(alone, 1)), (Discovery::On, Discovery::OffUntilStart));
-    for discovery in [Discovery::On, Discovery::OffUntilStart, Discovery::Off] {
+    assert_eq!((record(member, 0), record(member, 1)), (DiscoveryMode::On, DiscoveryMode::Off));
+    assert_eq!((record(alone, 0), record(alone, 1)), (DiscoveryMode::On, DiscoveryMode::OffUntilStart));
+    for discovery in [DiscoveryMode::On, DiscoveryMode::OffUntilStart, DiscoveryMode::Off] {
         let own = LocalState { discovery, ..member.clone() };
         assert_eq!(LocalState::decode(&own.encode()), Some(own));
     }

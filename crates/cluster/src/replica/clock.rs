@@ -42,18 +42,18 @@ impl Stamp {
     }
 }
 
-/// Creates stamps.
+/// A hybrid logical clock, which creates the stamps of records.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Clock {
+pub struct HybridClock {
     last: u64,
 }
 
-impl Clock {
+impl HybridClock {
     /// Creates a stamp greater than `over` and than all stamps created or observed before.
     pub fn tick(&mut self, node: NodeId, over: Option<Stamp>, now: Now) -> Stamp {
         self.last = (now.unix << COUNTER_BITS).max(self.last + 1);
         let time = over.map_or(self.last, |over| self.last.max(over.time.saturating_add(1)));
-        Stamp { time, node: node.short() }
+        Stamp { time, node: node.prefix_u64() }
     }
 
     /// Moves the clock forward to a foreign stamp. Ignores a stamp that is too far ahead, see [`SKEW_MAX`].
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn stamps_increase_even_if_the_wall_clock_goes_back() {
-        let mut clock = Clock::default();
+        let mut clock = HybridClock::default();
         let id = NodeId([1; 16]);
         let a = clock.tick(id, None, Now::new(0, 1_000));
         let b = clock.tick(id, None, Now::new(1, 10));
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_stamp_far_ahead_does_not_move_the_clock_but_can_be_overwritten() {
-        let mut clock = Clock::default();
+        let mut clock = HybridClock::default();
         let far = Stamp { time: (SKEW_MAX + 20_000) << 16, node: 0 };
         clock.observe(far, Now::new(0, 1_000));
         assert!(clock.tick(NodeId([1; 16]), None, Now::new(0, 1_000)) < far);

@@ -11,7 +11,7 @@
 mod clock;
 mod sync;
 
-pub use clock::{Clock, SKEW_MAX, Stamp};
+pub use clock::{HybridClock, SKEW_MAX, Stamp};
 pub(crate) use sync::{CHUNK_BYTES, MapTransfer, put_entry, read_entries};
 
 use crate::digest::{Digest, hash};
@@ -35,37 +35,37 @@ pub enum Origin {
 /// The digests of a map by bucket. The holder of the records updates them with each change, so that they always
 /// describe the values that are held. Tombstones do not count.
 #[derive(Debug, Clone)]
-pub struct Buckets {
+pub struct BucketDigests {
     sums: Box<[u64; BUCKETS]>,
     count: u64,
 }
 
-impl Default for Buckets {
+impl Default for BucketDigests {
     fn default() -> Self {
         Self { sums: Box::new([0; BUCKETS]), count: 0 }
     }
 }
 
 /// A set of buckets, one bit each.
-pub(crate) type Bitmap = [u8; BUCKETS / 8];
+pub(crate) type BucketBitmap = [u8; BUCKETS / 8];
 
 pub(crate) fn bucket_of(key: &[u8]) -> usize {
     hash(key, &[]) as usize % BUCKETS
 }
 
-pub(crate) fn has(bitmap: &Bitmap, bucket: usize) -> bool {
+pub(crate) fn contains_bucket(bitmap: &BucketBitmap, bucket: usize) -> bool {
     bitmap[bucket / 8] & (1 << (bucket % 8)) != 0
 }
 
-impl Buckets {
-    /// Counts a value that is held from now on.
+impl BucketDigests {
+    /// Adds a stored value to the digest of its bucket.
     pub fn add(&mut self, key: &[u8], stamp: Stamp) {
         let sum = &mut self.sums[bucket_of(key)];
         *sum = sum.wrapping_add(hash(key, &stamp.encode()));
         self.count += 1;
     }
 
-    /// Removes a value that was counted before.
+    /// Removes a value from the digest of its bucket.
     pub fn remove(&mut self, key: &[u8], stamp: Stamp) {
         let sum = &mut self.sums[bucket_of(key)];
         *sum = sum.wrapping_sub(hash(key, &stamp.encode()));
@@ -87,7 +87,7 @@ impl Buckets {
     }
 
     /// The buckets that differ from those of the other side; `None` if `theirs` is malformed.
-    pub(crate) fn differing(&self, theirs: &[u8]) -> Option<Bitmap> {
+    pub(crate) fn differing_buckets(&self, theirs: &[u8]) -> Option<BucketBitmap> {
         if theirs.len() != BUCKETS * 8 {
             return None;
         }
@@ -101,8 +101,8 @@ impl Buckets {
     }
 }
 
-/// Applies a record if it is newer than the one held. A tombstone old enough for [`purge`] is ignored if nothing is
-/// held; otherwise two nodes would return it to each other forever.
+/// Applies a record if it is newer than the stored one. A tombstone old enough for [`purge`] is ignored if nothing is
+/// stored; otherwise two nodes would send it back and forth forever.
 pub(crate) fn merge(
     records: &mut dyn Records,
     key: &[u8],

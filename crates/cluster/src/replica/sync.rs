@@ -1,6 +1,6 @@
 //! Anti-entropy of the replicated maps with one peer, sent in chunks that fit its lane.
 
-use super::{Bitmap, Stamp, bucket_of, has};
+use super::{BucketBitmap, Stamp, bucket_of, contains_bucket};
 use crate::effects::{MapId, Records};
 use crate::node::frame;
 use crate::wire::{Reader, put_bytes};
@@ -16,11 +16,11 @@ pub(crate) enum MapTransfer {
     /// All records of the map, and a marker at the end.
     Full { map: MapId, after: Option<Vec<u8>> },
     /// Keys and stamps of the buckets that differ.
-    Summary { map: MapId, buckets: Bitmap, after: Option<Vec<u8>> },
+    Summary { map: MapId, buckets: BucketBitmap, after: Option<Vec<u8>> },
     /// Records of a key range that the peer lacks or holds in an older version, according to its summary.
     Newer {
         map: MapId,
-        buckets: Bitmap,
+        buckets: BucketBitmap,
         after: Option<Vec<u8>>,
         upto: Option<Vec<u8>>,
         theirs: Vec<(Vec<u8>, Stamp)>,
@@ -47,7 +47,7 @@ impl MapTransfer {
         let empty = out.len();
         match self {
             Self::Full { after, .. } => {
-                let (last, done) = walk(records, after.as_deref(), |key, stamp, value| {
+                let (last, done) = scan_chunk(records, after.as_deref(), |key, stamp, value| {
                     put_entry(out, key, stamp, value);
                     out.len() < CHUNK_BYTES
                 });
@@ -57,14 +57,14 @@ impl MapTransfer {
             }
             Self::Newer { buckets, after, upto, theirs, .. } => {
                 let mut beyond = false;
-                let (last, done) = walk(records, after.as_deref(), |key, stamp, value| {
+                let (last, done) = scan_chunk(records, after.as_deref(), |key, stamp, value| {
                     beyond = upto.as_deref().is_some_and(|upto| key > upto);
                     if beyond {
                         return false;
                     }
                     let held =
                         theirs.binary_search_by(|(k, _)| k.as_slice().cmp(key)).ok().map(|i| theirs[i].1);
-                    if has(buckets, bucket_of(key)) && held.is_none_or(|held| held < stamp) {
+                    if contains_bucket(buckets, bucket_of(key)) && held.is_none_or(|held| held < stamp) {
                         put_entry(out, key, stamp, value);
                     }
                     out.len() < CHUNK_BYTES
@@ -83,8 +83,8 @@ impl MapTransfer {
             }
             Self::Summary { buckets, after, .. } => {
                 let mut list = Vec::new();
-                let (last, done) = walk(records, after.as_deref(), |key, stamp, _| {
-                    if has(buckets, bucket_of(key)) {
+                let (last, done) = scan_chunk(records, after.as_deref(), |key, stamp, _| {
+                    if contains_bucket(buckets, bucket_of(key)) {
                         put_bytes(&mut list, key);
                         list.extend_from_slice(&stamp.encode());
                     }
@@ -108,7 +108,7 @@ impl MapTransfer {
         body: &[u8],
     ) -> Option<(Vec<Vec<u8>>, MapTransfer)> {
         let mut reader = Reader(body);
-        let buckets: Bitmap = reader.take(size_of::<Bitmap>())?.try_into().ok()?;
+        let buckets: BucketBitmap = reader.take(size_of::<BucketBitmap>())?.try_into().ok()?;
         let after = read_option(&mut reader)?;
         let upto = read_option(&mut reader)?;
         let (mut wanted, mut theirs) = (Vec::new(), Vec::<(Vec<u8>, Stamp)>::new());
@@ -120,14 +120,14 @@ impl MapTransfer {
             }
             theirs.push((key.to_vec(), stamp));
         }
-        // Senders use ascending keys. The binary search must not rely on that.
+        // Senders use ascending keys, but sort anyway: the binary search must not rely on the peer.
         theirs.sort();
         Some((wanted, MapTransfer::Newer { map, buckets, after, upto, theirs }))
     }
 }
 
 /// Scans from after the key `after`. Returns the key at which to continue, and whether the end was reached.
-fn walk(
+fn scan_chunk(
     records: &dyn Records,
     after: Option<&[u8]>,
     mut visit: impl FnMut(&[u8], Stamp, Option<&[u8]>) -> bool,

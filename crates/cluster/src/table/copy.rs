@@ -8,11 +8,11 @@ use crate::effects::{Effects, TableId};
 use crate::id::{Incarnation, NodeId};
 use crate::wire::Reader;
 
-/// The result of a frame from the owner.
+/// The result of applying a frame from the node that owns the tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CopyUpdate {
     Applied,
-    /// Changes are missing: the owner must be told the position held here.
+    /// Changes are missing. The owner must be told the position of the local copy.
     Gap,
     /// The frame is malformed.
     Malformed,
@@ -28,7 +28,7 @@ pub(crate) struct TableCopy {
     tables: BTreeMap<TableId, Digest>,
     /// Tables whose snapshot is in progress.
     incomplete: BTreeSet<TableId>,
-    /// The owner has been told the position. Frames are ignored until it responds.
+    /// True after the position was reported to the owner. Frames are ignored until the owner responds.
     position_reported: bool,
 }
 
@@ -40,7 +40,7 @@ impl TableCopy {
         (self.incarnation, self.seq, is_complete)
     }
 
-    /// The sequence number up to which everything is held; `None` while a snapshot is in progress or missing.
+    /// The sequence number up to which the copy is complete; `None` while a snapshot is in progress or missing.
     pub fn sequence(&self) -> Option<u64> {
         (self.has_snapshot && self.incomplete.is_empty() && !self.position_reported).then_some(self.seq)
     }
@@ -49,7 +49,7 @@ impl TableCopy {
         self.tables.iter().map(|(table, digest)| (*table, *digest))
     }
 
-    /// Drops everything that is held.
+    /// Drops the copies of all tables of the peer.
     pub fn clear(&mut self, node: NodeId, fx: &mut dyn Effects) {
         for table in self.tables.keys() {
             fx.table_reset(node, *table);
@@ -58,7 +58,7 @@ impl TableCopy {
         *self = Self::default();
     }
 
-    pub fn snapshot(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
+    pub fn begin_snapshot(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
         let mut reader = Reader(body);
         let (Some(incarnation), Some(seq)) = (reader.u64(), reader.u64()) else {
             return CopyUpdate::Malformed;
@@ -85,7 +85,7 @@ impl TableCopy {
         CopyUpdate::Applied
     }
 
-    pub fn snapshot_chunk(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
+    pub fn apply_snapshot_chunk(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
         let mut reader = Reader(body);
         let Some(table) = reader.byte().map(TableId) else { return CopyUpdate::Malformed };
         if self.position_reported || !self.incomplete.contains(&table) {
@@ -102,7 +102,7 @@ impl TableCopy {
         CopyUpdate::Applied
     }
 
-    pub fn snapshot_end(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
+    pub fn end_snapshot(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
         for table in body.iter().map(|table| TableId(*table)) {
             if !self.position_reported && self.incomplete.remove(&table) {
                 fx.table_complete(node, table);
@@ -111,7 +111,7 @@ impl TableCopy {
         CopyUpdate::Applied
     }
 
-    pub fn changes(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
+    pub fn apply_changes(&mut self, node: NodeId, body: &[u8], fx: &mut dyn Effects) -> CopyUpdate {
         let mut reader = Reader(body);
         let (Some(from), Some(to)) = (reader.u64(), reader.u64()) else { return CopyUpdate::Malformed };
         if from != self.seq || !self.has_snapshot {
@@ -139,7 +139,7 @@ impl TableCopy {
     }
 
     /// The tables whose digests differ from those that the owner had after change `seq`.
-    pub fn differing(&self, seq: u64, owner: &[(TableId, Digest)]) -> Vec<TableId> {
+    pub fn differing_tables(&self, seq: u64, owner: &[(TableId, Digest)]) -> Vec<TableId> {
         if seq != self.seq || !self.has_snapshot || self.position_reported || !self.incomplete.is_empty() {
             return Vec::new();
         }

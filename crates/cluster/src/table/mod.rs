@@ -10,4 +10,4 @@ mod copy;
 mod owner;
 
 pub(crate) use copy::{CopyUpdate, TableCopy};
-pub(crate) use owner::{Feed, Owner};
+pub(crate) use owner::{OwnedTables, PeerCursor};

@@ -10,19 +10,20 @@ use crate::wire::{Reader, put_bytes};
 
 /// Maximum size of the log. It is trimmed to half of this, and a peer that is further behind gets a snapshot.
 const LOG_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Bytes of the log that stay when all peers have been sent them. A peer whose link breaks may need them again.
+/// Number of bytes of the change log that are kept after all peers were sent them. A peer whose link breaks may need them
+/// again.
 const LOG_BYTES_KEPT: usize = 128 * 1024;
 /// Approximate size of a frame of changes or of a snapshot.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
 /// The tables of this node.
 #[derive(Debug)]
-pub(crate) struct Owner {
+pub(crate) struct OwnedTables {
     incarnation: Incarnation,
     tables: BTreeMap<TableId, Digest>,
     /// The sequence number of the last change.
     seq: u64,
-    /// The last changes, each preceded by its length; the first one begins at `start`.
+    /// The last changes, each preceded by its length. The first change begins at `start`.
     log: Vec<u8>,
     start: usize,
     /// Number of changes before `start`, and number of bytes dropped from the front of `log`.
@@ -32,7 +33,7 @@ pub(crate) struct Owner {
 
 /// The position of a peer in the stream of changes.
 #[derive(Debug, Default)]
-pub(crate) enum Feed {
+pub(crate) enum PeerCursor {
     /// The peer has not yet reported its position.
     #[default]
     Unknown,
@@ -48,13 +49,13 @@ pub(crate) struct Snapshot {
     announced: bool,
     /// All tables of the snapshot, in the order of the announcement.
     all: Vec<TableId>,
-    /// The tables that are not complete. The first one is in progress.
+    /// The tables that are not completely sent. The first table is in progress.
     left: Vec<TableId>,
-    /// The last key sent of the first table.
+    /// The last key that was sent of the table in progress.
     after: Option<Vec<u8>>,
 }
 
-impl Owner {
+impl OwnedTables {
     pub fn new(incarnation: Incarnation, tables: &[TableId]) -> Self {
         Self {
             incarnation,
@@ -72,9 +73,9 @@ impl Owner {
         self.tables.iter().map(|(table, digest)| (*table, *digest))
     }
 
-    /// Records that an entry has changed from `was` to `is`; `None` means no entry. `has_peers`: without peers no log
-    /// is kept, and a node that connects later gets a snapshot.
-    pub fn changed(
+    /// Records that an entry has changed from `was` to `is`; `None` means no entry. Without peers no change log is kept, and
+    /// a node that connects later gets a snapshot.
+    pub fn record_change(
         &mut self,
         table: TableId,
         key: &[u8],
@@ -125,7 +126,7 @@ impl Owner {
     }
 
     /// Frees most of the log if all peers have been sent all changes.
-    pub fn shrink<'a>(&mut self, mut feeds: impl Iterator<Item = &'a Feed>) {
+    pub fn shrink<'a>(&mut self, mut feeds: impl Iterator<Item = &'a PeerCursor>) {
         if self.log.capacity() > 4 * LOG_BYTES_KEPT && feeds.all(|feed| self.synced_sequence(feed).is_some())
         {
             self.trim(LOG_BYTES_KEPT);
@@ -145,29 +146,33 @@ impl Owner {
         self.seq
     }
 
-    /// The position from which to continue for a peer that holds this owner's tables of `incarnation` up to `seq`,
-    /// complete or not.
-    pub fn resume(&self, incarnation: Incarnation, seq: u64, is_complete: bool) -> Feed {
+    /// The stream position for a peer that has the tables of `incarnation` up to `seq`. Begins a snapshot if the log cannot
+    /// continue from there, or if the copy is not complete.
+    pub fn resume(&self, incarnation: Incarnation, seq: u64, is_complete: bool) -> PeerCursor {
         if incarnation != self.incarnation || !is_complete || seq < self.first || seq > self.seq {
-            return self.snapshot();
+            return self.begin_full_snapshot();
         }
         let mut offset = self.start;
         for _ in self.first..seq {
             let length = Reader(&self.log[offset..]).u32().expect("each change is preceded by its length");
             offset += 4 + length as usize;
         }
-        Feed::Live { seq, offset: self.dropped + offset as u64, snapshot: None }
+        PeerCursor::Live { seq, offset: self.dropped + offset as u64, snapshot: None }
     }
 
-    fn snapshot(&self) -> Feed {
+    fn begin_full_snapshot(&self) -> PeerCursor {
         let all: Vec<_> = self.tables.keys().copied().collect();
         let snapshot = Snapshot { announced: false, left: all.clone(), all, after: None };
-        Feed::Live { seq: self.seq, offset: self.dropped + self.log.len() as u64, snapshot: Some(snapshot) }
+        PeerCursor::Live {
+            seq: self.seq,
+            offset: self.dropped + self.log.len() as u64,
+            snapshot: Some(snapshot),
+        }
     }
 
     /// Schedules a snapshot of these tables, because the peer's copy is wrong.
-    pub fn repair(&self, feed: &mut Feed, tables: &[TableId]) {
-        if let Feed::Live { snapshot: snapshot @ None, .. } = feed {
+    pub fn schedule_repair(&self, feed: &mut PeerCursor, tables: &[TableId]) {
+        if let PeerCursor::Live { snapshot: snapshot @ None, .. } = feed {
             let all: Vec<_> =
                 tables.iter().filter(|table| self.tables.contains_key(table)).copied().collect();
             if !all.is_empty() {
@@ -178,26 +183,26 @@ impl Owner {
 
     /// The sequence number up to which the peer has been sent everything, if nothing is outstanding. Only then can
     /// digests be compared.
-    pub fn synced_sequence(&self, feed: &Feed) -> Option<u64> {
+    pub fn synced_sequence(&self, feed: &PeerCursor) -> Option<u64> {
         match feed {
-            Feed::Live { seq, snapshot: None, .. } if *seq == self.seq => Some(*seq),
+            PeerCursor::Live { seq, snapshot: None, .. } if *seq == self.seq => Some(*seq),
             _ => None,
         }
     }
 
     /// Writes the next frame for a peer and returns its kind; `None` when the peer is up to date. Changes precede
     /// snapshot chunks, so a chunk always reflects all changes sent before it.
-    pub fn next_frame(&self, feed: &mut Feed, fx: &mut dyn Effects, out: &mut Vec<u8>) -> Option<u8> {
+    pub fn next_frame(&self, feed: &mut PeerCursor, fx: &mut dyn Effects, out: &mut Vec<u8>) -> Option<u8> {
         out.clear();
-        if matches!(feed, Feed::Live { offset, .. } if *offset < self.dropped + self.start as u64) {
-            *feed = self.snapshot();
+        if matches!(feed, PeerCursor::Live { offset, .. } if *offset < self.dropped + self.start as u64) {
+            *feed = self.begin_full_snapshot();
         }
-        let Feed::Live { seq, offset, snapshot } = feed else { return None };
+        let PeerCursor::Live { seq, offset, snapshot } = feed else { return None };
         if snapshot.as_ref().is_some_and(|snapshot| !snapshot.announced) {
             return snapshot.as_mut().map(|snapshot| snapshot.announce(self.incarnation, *seq, out));
         }
         if *seq < self.seq {
-            self.changes(seq, offset, snapshot.as_ref(), out);
+            self.write_changes(seq, offset, snapshot.as_ref(), out);
             return Some(frame::CHANGES);
         }
         match snapshot.as_mut()?.next_chunk(fx, out) {
@@ -211,14 +216,14 @@ impl Owner {
         }
     }
 
-    fn changes(&self, seq: &mut u64, offset: &mut u64, snapshot: Option<&Snapshot>, out: &mut Vec<u8>) {
+    fn write_changes(&self, seq: &mut u64, offset: &mut u64, snapshot: Option<&Snapshot>, out: &mut Vec<u8>) {
         out.extend_from_slice(&seq.to_be_bytes());
         out.extend_from_slice(&[0; 8]);
         let mut rest = Reader(&self.log[usize::try_from(*offset - self.dropped).expect("within the log")..]);
         while *seq < self.seq && out.len() < CHUNK_BYTES {
             let length = rest.u32().expect("each change is preceded by its length") as usize;
             let change = rest.take(length).expect("each change is complete");
-            if snapshot.is_none_or(|snapshot| snapshot.is_past(change)) {
+            if snapshot.is_none_or(|snapshot| snapshot.has_sent_key_of(change)) {
                 out.extend_from_slice(change);
             }
             *seq += 1;
@@ -238,7 +243,7 @@ impl Snapshot {
     }
 
     /// Whether the snapshot has already sent the key of that change.
-    fn is_past(&self, change: &[u8]) -> bool {
+    fn has_sent_key_of(&self, change: &[u8]) -> bool {
         let mut reader = Reader(change);
         let (Some(table), Some(_), Some(key)) = (reader.byte(), reader.take(9), reader.bytes()) else {
             return true;
@@ -277,12 +282,14 @@ mod tests {
 
     #[test]
     fn the_log_shrinks_only_when_no_peer_needs_it() {
-        let mut owner = Owner::new(1, &[TableId(0)]);
-        (0..50_000_u64).for_each(|key| owner.changed(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
-        let resumes =
-            |owner: &Owner, seq| matches!(owner.resume(1, seq, true), Feed::Live { snapshot: None, .. });
+        let mut owner = OwnedTables::new(1, &[TableId(0)]);
+        (0..50_000_u64)
+            .for_each(|key| owner.record_change(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
+        let resumes = |owner: &OwnedTables, seq| {
+            matches!(owner.resume(1, seq, true), PeerCursor::Live { snapshot: None, .. })
+        };
         let current = owner.resume(1, 50_000, true);
-        for other in [Feed::Unknown, owner.resume(1, 7, true)] {
+        for other in [PeerCursor::Unknown, owner.resume(1, 7, true)] {
             owner.shrink([&current, &other].into_iter());
             assert!(resumes(&owner, 0));
         }

@@ -1,5 +1,5 @@
-//! Finds the settings of EMQX 5 that keep clients out and have no effect here: authentication, the ACL, client certificates and
-//! the limits of listeners.
+//! Finds EMQX 5 settings that restrict access but have no effect in FlockMQ: authentication, the ACL, client certificates
+//! and the limits of listeners.
 //!
 //! A node that ignored them would admit clients that EMQX 5 refused. All other settings of that version only cause warnings.
 
@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::{hocon, name_in_4};
-use crate::groups::declared;
-use crate::overrides::key_of;
+use super::{emqx4_key_for, hocon};
+use crate::groups::find_declaration;
+use crate::overrides::key_for_variable;
 use crate::settings::Settings;
 use crate::text_file;
 use crate::value::{self, ListenAddress};
@@ -20,12 +20,12 @@ const CERTIFICATES: &str = "client certificates";
 /// The dashboard of EMQX 5 stores an edited `acl.conf` here, below the data directory.
 const EDITED_ACL: &str = "authz/acl.conf";
 
-/// A setting that would not be applied. It has no value, which may be a secret.
+/// An EMQX 5 access setting that FlockMQ would not apply. Its value is left out, because it may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct UnappliedAccess {
-    /// A variable or a file.
+pub struct UnappliedAccessSetting {
+    /// The environment variable or file that contains the setting.
     pub source: String,
-    /// Such as `sets an ACL (authorization.no_match)`.
+    /// A description of the setting, such as `sets an ACL (authorization.no_match)`.
     pub cause: String,
 }
 
@@ -34,38 +34,39 @@ pub struct UnappliedAccess {
 struct Layers(BTreeMap<String, (String, String)>);
 
 impl Settings {
-    /// Examines the variables, `etc/base.hocon`, and the settings in a data directory.
-    pub fn unapplied_access(&self, data_dir: &Path) -> Vec<UnappliedAccess> {
+    /// Finds ignored EMQX 5 access settings in the environment variables, `etc/base.hocon`, and a data directory.
+    pub fn unapplied_access_settings(&self, data_dir: &Path) -> Vec<UnappliedAccessSetting> {
         let (mut layers, mut found) = (Layers::default(), BTreeSet::new());
         let in_data = ["cluster.hocon", "cluster-override.conf", "local-override.conf"];
         let in_data = in_data.map(|name| data_dir.join("configs").join(name));
         for file in [self.root.join("etc/base.hocon")].into_iter().chain(in_data) {
             let source = file.display().to_string();
-            match text_file::read(&file, Some('#')).map(|text| hocon::file(&text)) {
+            match text_file::read(&file, Some('#')).map(|text| hocon::parse_file(&text)) {
                 Ok(Some(entries)) => layers.add(entries, &source),
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
                 _ => {
                     let cause = "cannot be read, and may set authentication or an ACL".to_owned();
-                    found.insert(UnappliedAccess { source, cause });
+                    found.insert(UnappliedAccessSetting { source, cause });
                 }
             }
         }
         for (name, value) in self.layers.environment.variables() {
-            if let Some(key) = key_of(name).filter(|key| declared(key).is_none() && !value.trim().is_empty())
+            if let Some(key) = key_for_variable(name)
+                .filter(|key| find_declaration(key).is_none() && !value.trim().is_empty())
             {
-                layers.add(hocon::variable(&key, value), &format!("environment {name}"));
+                layers.add(hocon::parse_variable(&key, value), &format!("environment {name}"));
             }
         }
         for (key, (value, source)) in &layers.0 {
             let words: Vec<&str> = key.split('.').collect();
-            if let Some((subject, length)) = self.restriction(&layers, &words, value) {
+            if let Some((subject, length)) = self.ignored_restriction(&layers, &words, value) {
                 let cause = format!("sets {subject} ({})", words[..length.min(words.len())].join("."));
-                found.insert(UnappliedAccess { source: source.clone(), cause });
+                found.insert(UnappliedAccessSetting { source: source.clone(), cause });
             }
         }
         let edited = data_dir.join(EDITED_ACL);
         if edited.exists() && !layers.0.contains_key("authorization.sources") && !self.is_acl_file(&edited) {
-            found.insert(UnappliedAccess {
+            found.insert(UnappliedAccessSetting {
                 source: edited.display().to_string(),
                 cause: format!("sets {ACL}"),
             });
@@ -73,24 +74,30 @@ impl Settings {
         found.into_iter().collect()
     }
 
-    /// Returns the subject of a key that restricts clients in vain, and the number of its words that name the setting.
-    fn restriction(&self, layers: &Layers, words: &[&str], value: &str) -> Option<(&'static str, usize)> {
+    /// If a key sets a restriction that FlockMQ ignores, returns its description and how many words of the key name it.
+    fn ignored_restriction(
+        &self,
+        layers: &Layers,
+        words: &[&str],
+        value: &str,
+    ) -> Option<(&'static str, usize)> {
         let value = value.trim_matches('\'');
-        if let Some(subject) = self.closed_listener(layers, words, value) {
+        if let Some(subject) = self.ignored_listener_limit(layers, words, value) {
             return Some((subject, words.len()));
         }
-        if ["", hocon::LIST, "null", "false", "marked_for_deletion"].contains(&value) || layers.is_off(words)
+        if ["", hocon::LIST, "null", "false", "marked_for_deletion"].contains(&value)
+            || layers.is_in_disabled_object(words)
         {
             return None;
         }
         // A gateway that is not loaded has no port.
         if let ["gateway", name, ..] = words
-            && self.gateways.iter().all(|gateway| gateway.kind.word() != *name)
+            && self.gateways.iter().all(|gateway| gateway.kind.listener_prefix() != *name)
         {
             return None;
         }
         let has = |key: &str, wanted: &str| self.values.text(key) == Some(wanted);
-        let has_same = |words: &[&str]| name_in_4(&words.join(".")).is_some_and(|key| has(&key, value));
+        let has_same = |words: &[&str]| emqx4_key_for(&words.join(".")).is_some_and(|key| has(&key, value));
         let (subject, length, is_harmless) = match words {
             [hocon::INCLUDE] => ("another file, which may set authentication or an ACL", 1, false),
             [AUTHENTICATION, ..] | ["psk_authentication", "enable"] => (AUTHENTICATION, 1, false),
@@ -104,7 +111,7 @@ impl Settings {
             ["authorization", "no_match"] => {
                 (ACL, 2, value == "allow" || has_same(words) || has("zone.external.acl_nomatch", value))
             }
-            ["authorization", "sources", rest @ ..] => (ACL, 2, self.reads_source(layers, rest)),
+            ["authorization", "sources", rest @ ..] => (ACL, 2, self.is_own_acl_source(layers, rest)),
             ["listeners", kind, name, "access_rules", rest @ ..] => {
                 let rule = ["listeners", kind, name, "access"].join(".") + "." + &rest.join(".");
                 let rule = rule.replacen("listeners", "listener", 1).replacen(".default.", ".external.", 1);
@@ -132,30 +139,31 @@ impl Settings {
         (!is_harmless).then_some((subject, length))
     }
 
-    /// Returns the subject of a key that closes a listener or confines its clients, if the same listener here lacks that limit.
-    fn closed_listener(&self, layers: &Layers, words: &[&str], value: &str) -> Option<&'static str> {
+    /// Describes a key that disables a listener or restricts its clients, if FlockMQ's matching listener lacks that limit.
+    fn ignored_listener_limit(&self, layers: &Layers, words: &[&str], value: &str) -> Option<&'static str> {
         let (kind, name, key, value) = match *words {
             ["listeners", kind, name, key] => (kind, name, key, value),
             ["listeners", kind, name] if value == "marked_for_deletion" => (kind, name, "enable", "false"),
             _ => return None,
         };
         let name = if name == "default" { "external" } else { name };
-        let ours = self.listeners.iter().find(|it| it.protocol.word() == kind && it.name == name)?;
+        let ours = self.listeners.iter().find(|it| it.protocol.as_str() == kind && it.name == name)?;
         let is_open = |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
         match key {
             "enable" | "enabled" => (["false", "off"].contains(&value) && is_open(&ours.address))
                 .then_some("a listener that is off"),
-            _ if layers.is_off(words) => None,
+            _ if layers.is_in_disabled_object(words) => None,
             "bind" => (is_open(&ours.address)
-                && value::listen(value).map_or(value.starts_with("localhost:"), |theirs| !is_open(&theirs)))
+                && value::parse_listen_address(value)
+                    .map_or(value.starts_with("localhost:"), |theirs| !is_open(&theirs)))
             .then_some("a listener for one address"),
             "mountpoint" => (!value.is_empty() && ours.zone.mountpoint.is_none()).then_some("a mount point"),
             _ => None,
         }
     }
 
-    /// True if an element of `authorization.sources` is the node's own ACL file, as the default one is.
-    fn reads_source(&self, layers: &Layers, element: &[&str]) -> bool {
+    /// Returns whether an element of `authorization.sources` is this node's own ACL file, as the default element is.
+    fn is_own_acl_source(&self, layers: &Layers, element: &[&str]) -> bool {
         let field = |name| layers.text(&format!("authorization.sources.{}.{name}", element.first()?));
         let path = field("path").unwrap_or("etc/acl.conf").replace("${EMQX_ETC_DIR}", "etc");
         field("type") == Some("file") && field("rules").is_none() && self.is_acl_file(&self.root.join(path))
@@ -171,7 +179,7 @@ impl Settings {
 }
 
 impl Layers {
-    /// Objects merge, and any other value replaces all that its key had.
+    /// Adds a layer of HOCON entries. Objects are merged; any other value replaces everything under its key.
     fn add(&mut self, entries: hocon::Entries, source: &str) {
         for (key, value) in entries {
             let below = format!("{key}.")..format!("{key}/");
@@ -185,7 +193,7 @@ impl Layers {
     }
 
     /// True if the key belongs to a disabled listener, gateway or element of a list.
-    fn is_off(&self, words: &[&str]) -> bool {
+    fn is_in_disabled_object(&self, words: &[&str]) -> bool {
         (1..words.len()).any(|length| {
             let object = words[..length].join(".");
             ["enable", "enabled"].iter().any(|flag| self.text(&format!("{object}.{flag}")) == Some("false"))
@@ -208,8 +216,8 @@ mod tests {
             fs::write(data.join(name), text).unwrap();
         }
         let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
-        let environment = Environment::of(pairs.map(|(name, value)| (format!("EMQX_{name}"), value)));
-        let all = load(dir.path(), &environment).unwrap().unapplied_access(&data);
+        let environment = Environment::from_pairs(pairs.map(|(name, value)| (format!("EMQX_{name}"), value)));
+        let all = load(dir.path(), &environment).unwrap().unapplied_access_settings(&data);
         all.iter()
             .map(|it| format!("{} {}", it.source.trim_start_matches(data.to_str().unwrap()), it.cause))
             .collect()

@@ -1,25 +1,25 @@
 //! Reads the HOCON of EMQX 5 far enough to tell which keys it sets. It resolves neither escapes nor substitutions.
 
-/// Objects and lists inside one another.
+/// Maximum nesting depth of objects and lists.
 const DEPTH_MAX: usize = 64;
-/// The value of a key that has a list. Its elements follow, with their places from 1 as the last word of their keys.
+/// The placeholder value of a key that holds a list. Each element follows under the key plus its index, starting at 1.
 pub(super) const LIST: &str = "[]";
-/// The last word of the key for a line that includes a file.
+/// The last word of the key that represents an `include` line.
 pub(super) const INCLUDE: &str = "include";
 
 /// Keys in lower case with their values, in the order of the text.
 pub(super) type Entries = Vec<(String, String)>;
 
-/// Returns `None` if the text is no HOCON.
-pub(super) fn file(text: &str) -> Option<Entries> {
+/// Parses a HOCON file. Returns `None` if the text is not valid HOCON.
+pub(super) fn parse_file(text: &str) -> Option<Entries> {
     let mut parser = Parser { rest: text, entries: Vec::new() };
-    parser.skip_gaps();
-    if parser.rest.starts_with('{') { parser.value("", 0) } else { parser.members("", 0) }?;
+    parser.skip_separators();
+    if parser.rest.starts_with('{') { parser.value("", 0) } else { parser.parse_members("", 0) }?;
     parser.finish()
 }
 
-/// Reads the value of a variable. As in EMQX 5, it is plain text if it is no HOCON.
-pub(super) fn variable(key: &str, text: &str) -> Entries {
+/// Parses the value of an environment variable. As in EMQX 5, a value that is not valid HOCON is plain text.
+pub(super) fn parse_variable(key: &str, text: &str) -> Entries {
     let mut parser = Parser { rest: text, entries: Vec::new() };
     parser
         .value(key, 0)
@@ -34,20 +34,21 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn finish(mut self) -> Option<Entries> {
-        self.skip_gaps();
+        self.skip_separators();
         self.rest.is_empty().then_some(self.entries)
     }
 
-    /// Reads up to the end of an object or of the text.
-    fn members(&mut self, parent: &str, depth: usize) -> Option<()> {
+    /// Parses the members of an object, up to its closing brace or the end of the text.
+    fn parse_members(&mut self, parent: &str, depth: usize) -> Option<()> {
         loop {
-            self.skip_gaps();
+            self.skip_separators();
             if self.rest.is_empty() || self.rest.starts_with('}') {
                 return Some(());
             }
             let name = self.text(|it| it.is_whitespace() || "=:".contains(it))?.to_lowercase();
-            self.skip_gaps();
-            let has_value = self.take("=") || self.take(":") || self.rest.starts_with('{');
+            self.skip_separators();
+            let has_value =
+                self.consume_prefix("=") || self.consume_prefix(":") || self.rest.starts_with('{');
             if name.is_empty() || !(has_value || name == INCLUDE) {
                 return None;
             }
@@ -56,17 +57,17 @@ impl<'a> Parser<'a> {
     }
 
     fn value(&mut self, key: &str, depth: usize) -> Option<()> {
-        self.skip_gaps();
+        self.skip_separators();
         if depth > DEPTH_MAX {
             return None;
         }
-        if self.take("{") {
-            self.members(key, depth)?;
-            return self.take("}").then_some(());
+        if self.consume_prefix("{") {
+            self.parse_members(key, depth)?;
+            return self.consume_prefix("}").then_some(());
         }
-        if self.take("[") {
+        if self.consume_prefix("[") {
             self.entries.push((key.to_owned(), LIST.to_owned()));
-            return self.elements(key, depth);
+            return self.parse_list_elements(key, depth);
         }
         let before = self.rest.len();
         let text = self.text(|it| it.is_whitespace() && it != ' ')?;
@@ -74,11 +75,11 @@ impl<'a> Parser<'a> {
         (self.rest.len() < before).then_some(())
     }
 
-    fn elements(&mut self, key: &str, depth: usize) -> Option<()> {
+    fn parse_list_elements(&mut self, key: &str, depth: usize) -> Option<()> {
         let mut place = 0;
         loop {
-            self.skip_gaps();
-            if self.take("]") {
+            self.skip_separators();
+            if self.consume_prefix("]") {
                 return Some(());
             }
             place += 1;
@@ -86,19 +87,19 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads neighbouring words and quoted texts, up to a bracket, a comma, a comment or a character that `ends` them.
+    /// Reads adjacent words and quoted strings, up to a bracket, a comma, a comment or a character for which `ends` is true.
     fn text(&mut self, ends: impl Fn(char) -> bool) -> Option<String> {
         let mut text = String::new();
         while let Some(next) = self.rest.chars().next() {
             let is_next_member = next == ' ' && self.is_before_member();
-            if self.take("\"\"\"") {
-                text += self.until("\"\"\"")?;
-                // A long text may end with a quote of its own.
+            if self.consume_prefix("\"\"\"") {
+                text += self.take_until("\"\"\"")?;
+                // A triple-quoted string may end with extra quote characters.
                 self.rest = self.rest.trim_start_matches('"');
-            } else if self.take("\"") {
+            } else if self.consume_prefix("\"") {
                 text += self.quoted()?;
-            } else if self.take("${") {
-                text += &format!("${{{}}}", self.until("}")?);
+            } else if self.consume_prefix("${") {
+                text += &format!("${{{}}}", self.take_until("}")?);
             } else if ends(next) || "{}[],#".contains(next) || self.rest.starts_with("//") || is_next_member {
                 break;
             } else {
@@ -109,7 +110,7 @@ impl<'a> Parser<'a> {
         Some(text.trim().to_owned())
     }
 
-    /// True in front of ` b = 2` in `a = 1 b = 2`, which needs no comma in this dialect.
+    /// Returns whether another member follows, like ` b = 2` in `a = 1 b = 2`. This HOCON dialect needs no comma there.
     fn is_before_member(&self) -> bool {
         let rest = self.rest.trim_start_matches(' ');
         let behind = rest.trim_start_matches(|it: char| it.is_alphanumeric() || "_-.".contains(it));
@@ -128,21 +129,21 @@ impl<'a> Parser<'a> {
         Some(text)
     }
 
-    fn until(&mut self, end: &str) -> Option<&'a str> {
+    fn take_until(&mut self, end: &str) -> Option<&'a str> {
         let (text, rest) = self.rest.split_once(end)?;
         self.rest = rest;
         Some(text)
     }
 
-    fn take(&mut self, start: &str) -> bool {
+    fn consume_prefix(&mut self, start: &str) -> bool {
         self.rest.strip_prefix(start).map(|rest| self.rest = rest).is_some()
     }
 
     /// Skips blanks, commas and comments.
-    fn skip_gaps(&mut self) {
+    fn skip_separators(&mut self) {
         loop {
             self.rest = self.rest.trim_start_matches(|it: char| it.is_whitespace() || it == ',');
-            if !self.take("#") && !self.take("//") {
+            if !self.consume_prefix("#") && !self.consume_prefix("//") {
                 return;
             }
             self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
@@ -173,21 +174,21 @@ mod tests {
             "k=${DIR}/x",
             "include=more.conf",
         ];
-        assert_eq!(lines(file(text).unwrap()), expected);
-        assert_eq!(lines(file(r#"{"a": {"b": [true]}}"#).unwrap()), ["a.b=[]", "a.b.1=true"]);
+        assert_eq!(lines(parse_file(text).unwrap()), expected);
+        assert_eq!(lines(parse_file(r#"{"a": {"b": [true]}}"#).unwrap()), ["a.b=[]", "a.b.1=true"]);
     }
 
     #[test]
     fn damaged_text_is_no_hocon() {
         for text in ["a {", "a = [1", "a = \"x", "a", "}", "a = [}", "= 1", &"a {".repeat(100_000)] {
-            assert_eq!(file(text), None, "{text:.20}");
+            assert_eq!(parse_file(text), None, "{text:.20}");
         }
     }
 
     #[test]
     fn a_variable_is_hocon_or_plain_text() {
-        assert_eq!(lines(variable("a", "{b: \"c\"}")), ["a.b=c"]);
-        assert_eq!(lines(variable("a", " \"deny\" ")), ["a=deny"]);
-        assert_eq!(lines(variable("a", "[{b")), ["a=[{b"]);
+        assert_eq!(lines(parse_variable("a", "{b: \"c\"}")), ["a.b=c"]);
+        assert_eq!(lines(parse_variable("a", " \"deny\" ")), ["a=deny"]);
+        assert_eq!(lines(parse_variable("a", "[{b")), ["a=[{b"]);
     }
 }

@@ -25,7 +25,7 @@ settings! {
         };
         /// `COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if
         /// `enable_flapping_detect` is on in its zone.
-        flapping: (u32, Duration, Duration) = flapping, ["flapping_detect_policy": Text = "30,1m,5m"];
+        flapping: (u32, Duration, Duration) = flapping_policy, ["flapping_detect_policy": Text = "30,1m,5m"];
         /// Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there before the import.
         password_hash: String = string, ["auth.mnesia.password_hash": OneOf["plain", "md5", "sha", "sha256", "sha512"] = "sha256"];
         /// Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id`
@@ -55,11 +55,11 @@ pub(crate) fn rows() -> Vec<Row> {
 impl Default for Access {
     /// Returns the shipped settings.
     fn default() -> Self {
-        Self::read(&Reader::of(Values::shipped()))
+        Self::read(&Reader::from_values(Values::shipped()))
     }
 }
 
-/// Limits of the cached access decisions of a client.
+/// Limits of a client's ACL cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AclCacheRules {
     /// Maximum number of decisions.
@@ -81,7 +81,7 @@ fn acl_cache([on, ttl, entries]: &[Setting; 3]) -> Option<AclCacheRules> {
     flag(on).then_some(AclCacheRules { entries_max: number(entries), ttl: duration(ttl) })
 }
 
-fn flapping(setting: &Setting) -> (u32, Duration, Duration) {
+fn flapping_policy(setting: &Setting) -> (u32, Duration, Duration) {
     let parse = |words: &[String]| {
         let [count, window, ban] = words else { return None };
         Some((count.parse().ok()?, value::duration(window).ok()?, value::duration(ban).ok()?))
@@ -94,14 +94,16 @@ fn flapping(setting: &Setting) -> (u32, Duration, Duration) {
 fn users([client_ids, of_clients, usernames, of_users]: &[Setting; 4]) -> Vec<BuiltInUser> {
     let mut users = Vec::new();
     for (names, passwords, is_client) in [(usernames, of_users, false), (client_ids, of_clients, true)] {
-        for (id, name) in names.each() {
-            let password = passwords.with(id);
+        for (id, name) in names.instances() {
+            let password = passwords.instance(id);
             match (optional(string)(&name), nonempty_secret(&password)) {
                 (Some(name), Some(password)) if !name.is_empty() => {
                     users.push(BuiltInUser { is_client, name, password })
                 }
-                (None, _) => password.invalid(&format!("must come with {}", name.key)),
-                (Some(_), _) => name.invalid(&format!("must come with a {} that is not empty", password.key)),
+                (None, _) => password.report_invalid(&format!("must come with {}", name.key)),
+                (Some(_), _) => {
+                    name.report_invalid(&format!("must come with a {} that is not empty", password.key))
+                }
             }
         }
     }

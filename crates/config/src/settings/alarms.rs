@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::reader::{Reader, Setting, duration, list, number};
 use crate::table::{NO_ERLANG, Row, rows, settings};
-use crate::value::{self, between};
+use crate::value::{self, check_between};
 use crate::values::Values;
 
 settings! {
@@ -29,7 +29,7 @@ settings! {
         /// Reports of the beginning and the end of an alarm: `log`, `publish` (under `$SYS/brokers/NODE/alarms/`) or both.
         actions: AlarmActions = actions, ["alarm.actions": Text = "log,publish"];
         /// Maximum number of past alarms that a node keeps.
-        size_limit: usize = number, ["alarm.size_limit": Integer = "1000" where between::<0, 100_000>];
+        size_limit: usize = number, ["alarm.size_limit": Integer = "1000" where check_between::<0, 100_000>];
         /// Time for which past alarms are kept.
         validity_period: Duration = duration, ["alarm.validity_period": Seconds = "24h"];
     }
@@ -42,7 +42,7 @@ pub(crate) fn rows() -> Vec<Row> {
 impl Default for Alarms {
     /// Returns the shipped settings.
     fn default() -> Self {
-        Self::read(&Reader::of(Values::shipped()))
+        Self::read(&Reader::from_values(Values::shipped()))
     }
 }
 
@@ -58,13 +58,13 @@ pub struct AlarmActions {
 fn actions(setting: &Setting) -> AlarmActions {
     let actions = list(setting);
     if let Some(unknown) = actions.iter().find(|action| !["log", "publish"].contains(&action.as_str())) {
-        setting.invalid(&format!("{unknown} is none of log and publish"));
+        setting.report_invalid(&format!("{unknown} is none of log and publish"));
     }
     let has = |word: &str| actions.iter().any(|action| action == word);
     AlarmActions { log: has("log"), publish: has("publish") }
 }
 
-/// Checks are at least a second apart, also if the setting is shorter.
+/// Reads a check interval. It is at least one second, even if the setting is shorter.
 fn interval(setting: &Setting) -> Duration {
     duration(setting).max(Duration::from_secs(1))
 }

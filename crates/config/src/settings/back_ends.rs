@@ -1,4 +1,4 @@
-//! The back ends for authentication and ACL, a file for each, and the order in which they are asked.
+//! The settings of the authentication and ACL back ends, one file for each, and the order in which they are queried.
 
 pub(crate) mod http;
 pub(crate) mod jwt;
@@ -12,7 +12,7 @@ pub(crate) mod table;
 use std::path::PathBuf;
 
 use self::table::{BACK_ENDS, BackEndRow, BackEndSettings};
-use super::sources::{HOOK_SOURCE, source_name, source_words};
+use super::sources::{HOOK_SOURCE, source_name, split_source_list};
 use super::zone::Zones;
 use crate::problem::{Origin, Problems};
 use crate::reader::{Reader, string};
@@ -26,18 +26,18 @@ settings! {
     pub struct BackEnds(reader, plugins: &Switches, for_auth: &[&str], for_acl: &[&str]) @ AtOnce {
         /// Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the
         /// built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.
-        auth_order: Vec<String> = |it| order(&string(it), for_auth), ["auth_order": Text = "none"];
+        auth_order: Vec<String> = |it| parse_source_order(&string(it), for_auth), ["auth_order": Text = "none"];
         /// The same for authorization (ACL), with `file` for the rules of `acl_file`. These come last otherwise.
-        acl_order: Vec<String> = |it| order(&string(it), for_acl), ["acl_order": Text = "none"];
+        acl_order: Vec<String> = |it| parse_source_order(&string(it), for_acl), ["acl_order": Text = "none"];
         /// Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no
         /// opinion, as in 4.4, and `allow_anonymous` may let everybody in.
-        refuses_on_error: bool = |it| !it.is("ignore"), ["auth.on_error": OneOf["deny", "ignore"] = "deny"];
+        refuses_on_error: bool = |it| !it.has_value("ignore"), ["auth.on_error": OneOf["deny", "ignore"] = "deny"];
         /// In the order of `data/loaded_plugins`.
-        all: Vec<BackEndSource> = plugins.listed_on().filter_map(|plugin| BackEndSource::new(reader, plugin)).collect();
+        all: Vec<BackEndSource> = plugins.enabled_names().filter_map(|plugin| BackEndSource::new(reader, plugin)).collect();
     }
 }
 
-/// The setting that makes each back end a source of ACL rules. The shipped files have a line for it.
+/// For each back end, the key that makes it a source of ACL rules. The shipped files set these keys.
 const ACL_KEYS: &[&str] = &[
     "auth.http.acl_req.url",
     "auth.mongo.acl_query.selector",
@@ -53,7 +53,7 @@ pub struct ShippedLine {
     pub origin: Origin,
 }
 
-/// A back end that is switched on. Its settings can be read again when a file that they name has changed.
+/// The configuration of an enabled back end. It can be read again when a file that it names has changed.
 #[derive(Debug, Clone)]
 pub struct BackEndSource {
     /// The name in `auth_order`, such as `mysql`.
@@ -61,13 +61,13 @@ pub struct BackEndSource {
     /// Files that the settings name: passwords and other secrets, keys, certificates.
     pub files: Vec<PathBuf>,
     root: PathBuf,
-    /// The lines of this back end.
+    /// The configured values that belong to this back end.
     values: Values,
     read: fn(&Reader) -> BackEndSettings,
 }
 
 impl BackEndSource {
-    /// Checks the settings of a plugin; `None` if it is no back end.
+    /// Reads and checks the settings of a plugin. Returns `None` if the plugin is not a back end.
     fn new(reader: &Reader, plugin: &str) -> Option<BackEndSource> {
         let &BackEndRow { name, read, .. } = BACK_ENDS.iter().find(|row| row.plugin == plugin)?;
         reader.findings.borrow_mut().files.clear();
@@ -82,20 +82,20 @@ impl BackEndSource {
         Some(BackEndSource { name, files, root: reader.root.to_owned(), values, read })
     }
 
-    /// Returns the line with the URL or query for the ACL, if nobody has changed it.
+    /// Returns the setting with the ACL URL or query, if it still has its shipped value.
     pub fn shipped_acl(&self) -> Option<ShippedLine> {
         let values = &self.values;
         let key = *ACL_KEYS.iter().find(|key| values.is_as_shipped(key))?;
-        // The query of MongoDB has several lines.
+        // The ACL query of MongoDB consists of several settings, and all of them must be unchanged.
         let is_chosen = |key: &str| key.starts_with("auth.mongo.acl_query.") && !values.is_as_shipped(key);
         let origin = values.entry(key)?.1.clone();
         (!values.iter().any(|(key, _)| is_chosen(key))).then_some(ShippedLine { key, origin })
     }
 
-    /// Returns the settings, with the secrets that their files have now.
+    /// Returns the settings, with the secrets reread from their files.
     ///
     /// # Errors
-    /// A secret cannot be read, or its text is not valid. One that has become empty may be half written.
+    /// A secret cannot be read or is invalid. A secret file that has become empty is an error, as it may be half written.
     pub fn settings(&self) -> Result<BackEndSettings, Problems> {
         let mut values = self.values.clone();
         let problems = values.read_secret_files(|_| true);
@@ -104,14 +104,14 @@ impl BackEndSource {
         let is_empty = |values: &Values, key| values.entry(key).is_some_and(|(text, _)| text.is_empty());
         for key in values.secret_files.keys() {
             if is_empty(&values, key) && !is_empty(&self.values, key) {
-                reader.invalid(key, "its file has become empty");
+                reader.report_invalid(key, "its file has become empty");
             }
         }
         reader.finish().map(|()| settings)
     }
 }
 
-/// The name of the built-in users.
+/// The source name of the built-in users in `auth_order` and `acl_order`.
 const BUILT_IN: &str = "mnesia";
 
 /// Returns whether a plugin is a back end that this version has.
@@ -127,9 +127,9 @@ pub(super) fn back_ends(
 ) -> BackEnds {
     let hooks = |plugin| (plugin == "emqx_exhook" && hook_priority == Some(0)).then_some(HOOK_SOURCE);
     let mut usual: Vec<&str> = plugins
-        .listed_on()
+        .enabled_names()
         .filter_map(|name| name.strip_prefix("emqx_auth_").or(hooks(name)))
-        .map(usual_name)
+        .map(canonical_source_name)
         .collect();
     if !plugins.is_on("emqx_auth_mnesia") {
         usual.retain(|name| *name != BUILT_IN);
@@ -140,7 +140,7 @@ pub(super) fn back_ends(
     for sources in [&mut usual, &mut with_file] {
         match hook_priority {
             Some(1..) => sources.insert(0, HOOK_SOURCE),
-            // In 4.4 the file has the priority -1, and is there before any plugin.
+            // In 4.4 the ACL file has priority -1 and is registered before any plugin, so a negative priority comes last.
             Some(..0) => sources.push(HOOK_SOURCE),
             Some(0) | None => {}
         }
@@ -152,17 +152,17 @@ pub(super) fn back_ends(
     BackEnds::read(reader, plugins, &usual, &with_file)
 }
 
-/// Refuses a zone that asks a system which is switched off: its clients would be let in without that check.
+/// Rejects a zone that names a disabled authentication or ACL source: its clients would be let in without that check.
 fn check_switched_on(reader: &Reader, zone: &str, setting: &str, named: &[String], usual: &[&str]) {
     if let Some(name) = named.iter().find(|name| !usual.contains(&name.as_str())) {
         let why = format!("it names {name}, which is not switched on");
-        reader.invalid(&format!("zone.{}.{setting}", zone.replace('.', "\\.")), &why);
+        reader.report_invalid(&format!("zone.{}.{setting}", zone.replace('.', "\\.")), &why);
     }
 }
 
-/// Reads names, separated by commas or blanks. The rest of `usual` follows them.
-fn order(text: &str, usual: &[&str]) -> Vec<String> {
-    let named = source_words(text).map(usual_name);
+/// Parses an order of sources, separated by commas or spaces. The names in `usual` that it omits are appended.
+fn parse_source_order(text: &str, usual: &[&str]) -> Vec<String> {
+    let named = split_source_list(text).map(canonical_source_name);
     let mut order: Vec<String> = Vec::new();
     for name in named.chain(usual.iter().copied()) {
         if !order.iter().any(|known| known == name) {
@@ -172,7 +172,7 @@ fn order(text: &str, usual: &[&str]) -> Vec<String> {
     order
 }
 
-fn usual_name(name: &str) -> &str {
+fn canonical_source_name(name: &str) -> &str {
     source_name(name).unwrap_or(name)
 }
 
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn named_sources_come_first_and_the_others_in_their_usual_order() {
-        let order_of = |text: &str| order(text, &["mnesia", "http", "pgsql", "file"]).join(" ");
+        let order_of = |text: &str| parse_source_order(text, &["mnesia", "http", "pgsql", "file"]).join(" ");
         assert_eq!(order_of("none"), "mnesia http pgsql file");
         assert_eq!(order_of("internal, postgres"), "file pgsql mnesia http");
     }

@@ -25,7 +25,7 @@ settings! {
         /// equal message within 15 to 30 s, whoever has sent it. It has no effect with `mqttv5` or `bridge_mode`.
         has_late_echoes: bool = flag, ["bridge.mqtt.$name.late_echoes": Boolean = "false"];
         /// `manual` waits for `emqx_ctl bridges start`.
-        starts_itself: bool = |it| it.is("auto"), ["bridge.mqtt.$name.start_type": OneOf["manual", "auto"] = "auto"];
+        starts_itself: bool = |it| it.has_value("auto"), ["bridge.mqtt.$name.start_type": OneOf["manual", "auto"] = "auto"];
         /// Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.
         client_id: String = string, ["bridge.mqtt.$name.clientid": Text];
         /// With `false` the other broker keeps the messages of the subscriptions while the bridge is away.
@@ -39,7 +39,7 @@ settings! {
         forwards: Vec<String> = list, ["bridge.mqtt.$name.forwards": Text];
         /// Prefix of their topics at the other broker. `${node}` is the name of the node.
         forward_mountpoint: String = string, ["bridge.mqtt.$name.forward_mountpoint": Text];
-        subscriptions: Vec<(String, u8)> = subscriptions, {
+        subscriptions: Vec<(String, u8)> = read_subscriptions, {
             /// Filter of messages that come from the other broker.
             "bridge.mqtt.$name.subscription.$id.topic": Text;
             /// QoS of that subscription.
@@ -74,7 +74,7 @@ settings! {
         queue_dir: Option<PathBuf> = |it| it.text().filter(|dir| !dir.is_empty()).map(|dir| reader.root.join(dir)),
             ["bridge.mqtt.$name.queue.replayq_dir": Text];
         /// With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.
-        is_at_least_once: bool = |it| it.is("at_least_once"),
+        is_at_least_once: bool = |it| it.has_value("at_least_once"),
             ["bridge.mqtt.$name.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
         /// Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.
         queue_bytes_max: Option<u64> = nonzero(bytes), ["bridge.mqtt.$name.queue.max_total_size": ByteSize];
@@ -92,12 +92,12 @@ pub(crate) const IGNORED: &[Row] = rows! {
 };
 
 /// Reads all bridges, also if their plugin is off.
-pub(crate) fn bridges(reader: &Reader) -> Vec<Bridge> {
-    let names = reader.values.words_under("bridge.mqtt").into_iter();
-    names.map(|name| Bridge::read(&reader.under(&["bridge", "mqtt", name]), name)).collect()
+pub(crate) fn read_bridges(reader: &Reader) -> Vec<Bridge> {
+    let names = reader.values.names_under_prefix("bridge.mqtt").into_iter();
+    names.map(|name| Bridge::read(&reader.with_scope(&["bridge", "mqtt", name]), name)).collect()
 }
 
-fn subscriptions([topics, qos]: &[Setting; 2]) -> Vec<(String, u8)> {
-    let qos = |id| value::number(&string(&qos.with(id))).unwrap_or(u8::MAX);
-    topics.each().iter().filter_map(|(id, topic)| Some((topic.text()?.to_owned(), qos(*id)))).collect()
+fn read_subscriptions([topics, qos]: &[Setting; 2]) -> Vec<(String, u8)> {
+    let qos = |id| value::number(&string(&qos.instance(id))).unwrap_or(u8::MAX);
+    topics.instances().iter().filter_map(|(id, topic)| Some((topic.text()?.to_owned(), qos(*id)))).collect()
 }

@@ -29,14 +29,14 @@ settings! {
         /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
         /// for the other node. A value of up to 10 s is that for a silent node: it is shorter for a process that has ended, and longer for
         /// a stalled disk.
-        session_alone_after: Option<Duration> = |it| (!it.is("off")).then(|| duration(it)),
+        session_alone_after: Option<Duration> = |it| (!it.has_value("off")).then(|| duration(it)),
             ["mqtt.session_alone_after": DurationOr["off"] = "off" @ Restart];
         /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
         session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB" @ Restart];
         /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
-        session_quorum_wait: Option<Duration> = Zone::named(reader, "").session_quorum_wait;
+        session_quorum_wait: Option<Duration> = Zone::read_by_name(reader, "").session_quorum_wait;
         /// Choice of the member of a shared group that gets a message.
-        shared_strategy: SharedStrategy = strategy,
+        shared_strategy: SharedStrategy = read_shared_strategy,
             ["broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin"];
         /// `broker.shared_subscription_strategy` for one group.
         shared_strategy_of: BTreeMap<String, SharedStrategy> = group_strategies,
@@ -56,18 +56,18 @@ pub(crate) fn rows() -> Vec<Row> {
 }
 
 impl Default for Broker {
-    /// Returns the shipped settings.
+    /// Returns the settings of the shipped configuration files.
     fn default() -> Self {
-        Self::read(&Reader::of(Values::shipped()))
+        Self::read(&Reader::from_values(Values::shipped()))
     }
 }
 
 /// Clients that may resume or end an existing session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionOwner {
-    /// Any client with its client id.
+    /// Any client that uses the session's client id.
     Any,
-    /// Only a client with the user name of its latest connection.
+    /// Only a client with the same user name as the session's latest connection.
     Username,
 }
 
@@ -78,24 +78,24 @@ pub enum SharedStrategy {
     Random,
     /// The members in turn.
     RoundRobin,
-    /// The same member for a publisher, as long as it is in the group.
+    /// A publisher's messages go to the same member, as long as that member is in the group.
     Sticky,
-    /// By a hash of the publisher's client id.
+    /// The member is chosen by a hash of the publisher's client id.
     HashClientId,
-    /// By a hash of the topic.
+    /// The member is chosen by a hash of the topic.
     HashTopic,
-    /// A random member on the publisher's node; a random one of all if there is none.
+    /// A random member on the publisher's node, or on any node if the publisher's node has no member.
     Local,
 }
 
-fn strategy(setting: &Setting) -> SharedStrategy {
+fn read_shared_strategy(setting: &Setting) -> SharedStrategy {
     use SharedStrategy::{HashClientId, HashTopic, Local, Random, RoundRobin, Sticky};
     choice([Random, RoundRobin, Sticky, HashClientId, HashClientId, HashTopic, Local])(setting)
 }
 
 fn group_strategies(setting: &Setting) -> BTreeMap<String, SharedStrategy> {
-    let groups = setting.each().into_iter().filter(|(_, it)| it.written.is_some());
-    groups.map(|(group, it)| (group.replace("\\.", "."), strategy(&it))).collect()
+    let groups = setting.instances().into_iter().filter(|(_, it)| it.written.is_some());
+    groups.map(|(group, it)| (group.replace("\\.", "."), read_shared_strategy(&it))).collect()
 }
 
 /// Settings of EMQ X 4.4 without an effect.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::problem::Phase;
 use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, secret, string};
 use crate::table::{Row, rows, settings};
-use crate::value::{self, Secret, between};
+use crate::value::{self, Secret, check_between};
 
 settings! {
     /// `cluster.*`.
@@ -19,7 +19,7 @@ settings! {
         name: String = string, ["cluster.name": Atom = "emqxcl"];
         /// Method by which nodes find one another: manual, static, mcast, dns, etcd or k8s. With manual, a node joins only by
         /// `emqx_ctl cluster join`.
-        discovery: Discovery = discovery, ["cluster.discovery": Atom = "manual"];
+        discovery: Discovery = read_discovery, ["cluster.discovery": Atom = "manual"];
         /// Time after which the cluster forgets a member that is down. The member can come back with its data. Without this line
         /// absent members are kept forever.
         autoclean: Option<Duration> = optional(duration), ["cluster.autoclean": Duration];
@@ -49,7 +49,7 @@ settings! {
         /// Address of the interface on which the node joins the group.
         iface: IpAddr = ip_address, ["cluster.mcast.iface": Text = "0.0.0.0"];
         /// Maximum number of routers that a datagram may cross; 255 is no limit.
-        ttl: u8 = number, ["cluster.mcast.ttl": Integer = "255" where between::<0, 255>];
+        ttl: u8 = number, ["cluster.mcast.ttl": Integer = "255" where check_between::<0, 255>];
         /// Delivers the datagrams to nodes on the same host too.
         looped: bool = flag, ["cluster.mcast.loop": Flag = "on"];
     }
@@ -58,9 +58,9 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct DnsDiscovery(reader) {
         /// DNS name whose records list the nodes.
-        name: String = required, ["cluster.dns.name": Text];
+        name: String = read_required_string, ["cluster.dns.name": Text];
         /// Part before `@` of the node names that are made from the records.
-        app: String = required, ["cluster.dns.app": Text];
+        app: String = read_required_string, ["cluster.dns.app": Text];
         /// Type of the DNS records.
         records: DnsRecords = choice([DnsRecords::A, DnsRecords::Aaaa, DnsRecords::Srv]),
             ["cluster.dns.type": OneOf["a", "aaaa", "srv"] = "a"];
@@ -70,7 +70,7 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct EtcdDiscovery(reader) {
         /// URLs of the etcd servers, separated by commas.
-        servers: Vec<String> = |it| value::list(&required(it)), ["cluster.etcd.server": Text];
+        servers: Vec<String> = |it| value::split_list(&read_required_string(it)), ["cluster.etcd.server": Text];
         /// Directory in etcd for the entries of the cluster.
         prefix: String = string, ["cluster.etcd.prefix": Text = "emqcl"];
         /// Time after which etcd deletes the entry of a node that is down.
@@ -102,17 +102,17 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct K8sDiscovery(reader) {
         /// URL of the Kubernetes API server.
-        apiserver: String = required, ["cluster.k8s.apiserver": Text];
+        apiserver: String = read_required_string, ["cluster.k8s.apiserver": Text];
         /// Service whose endpoints are the nodes.
-        service_name: String = required, ["cluster.k8s.service_name": Text];
+        service_name: String = read_required_string, ["cluster.k8s.service_name": Text];
         /// Source of the host part of the node names: the address, the address with dashes and `suffix`, or the host name of the
         /// pod with `suffix`.
         address_type: AddressType = choice([AddressType::Ip, AddressType::Dns, AddressType::Hostname]),
             ["cluster.k8s.address_type": OneOf["ip", "dns", "hostname"] = "ip"];
         /// Part before `@` of the node names.
-        app_name: String = required, ["cluster.k8s.app_name": Text];
+        app_name: String = read_required_string, ["cluster.k8s.app_name": Text];
         /// Namespace of the service.
-        namespace: String = required, ["cluster.k8s.namespace": Text];
+        namespace: String = read_required_string, ["cluster.k8s.namespace": Text];
         /// Suffix of a dns or hostname address, such as `pod.cluster.local`.
         suffix: String = string, ["cluster.k8s.suffix": Text];
     }
@@ -176,7 +176,7 @@ pub enum DnsRecords {
 /// Version of the etcd API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EtcdVersion {
-    /// v3 if the server has it, otherwise v2.
+    /// API v3 if the server supports it, otherwise v2.
     Auto,
     /// v3.
     V3,
@@ -189,33 +189,36 @@ pub enum EtcdVersion {
 pub enum AddressType {
     /// Address of the pod.
     Ip,
-    /// Address of the pod with dashes, and the suffix.
+    /// IP address of the pod with dashes instead of dots, followed by the configured suffix.
     Dns,
-    /// Host name of the pod, and the suffix.
+    /// Host name of the pod, followed by the configured suffix.
     Hostname,
 }
 
-fn discovery(setting: &Setting) -> Discovery {
+fn read_discovery(setting: &Setting) -> Discovery {
     let reader = setting.reader;
     match string(setting).as_str() {
         "manual" => Discovery::Manual,
         "static" => Discovery::Static(StaticDiscovery::read(reader)),
         "mcast" => Discovery::Mcast(McastDiscovery::read(reader)),
         "dns" => Discovery::Dns(DnsDiscovery::read(reader)),
-        "etcd" => Discovery::Etcd(etcd(reader)),
+        "etcd" => Discovery::Etcd(read_etcd_discovery(reader)),
         "k8s" => Discovery::K8s(K8sDiscovery::read(reader)),
         other => {
-            untranslatable(setting, &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"));
+            report_translation_error(
+                setting,
+                &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"),
+            );
             Discovery::Manual
         }
     }
 }
 
-/// Takes the credentials out of the URLs, which are shown.
-fn etcd(reader: &Reader) -> EtcdDiscovery {
+/// Reads the etcd settings, and moves the credentials out of the server URLs, because the URLs are displayed.
+fn read_etcd_discovery(reader: &Reader) -> EtcdDiscovery {
     let mut etcd = EtcdDiscovery::read(reader);
     for server in &mut etcd.servers {
-        let (address, login) = value::without_login(server);
+        let (address, login) = value::split_credentials(server);
         *server = address;
         etcd.login = etcd.login.or(login.map(|(name, password)| (name, Secret::new(password))));
     }
@@ -223,26 +226,26 @@ fn etcd(reader: &Reader) -> EtcdDiscovery {
 }
 
 fn ip_address(setting: &Setting) -> IpAddr {
-    translate(setting, &string(setting), "an IP address").unwrap_or(Ipv4Addr::UNSPECIFIED.into())
+    parse_or_report(setting, &string(setting), "an IP address").unwrap_or(Ipv4Addr::UNSPECIFIED.into())
 }
 
 fn ports(setting: &Setting) -> Vec<u16> {
-    list(setting).iter().filter_map(|word| translate(setting, word, "a port")).collect()
+    list(setting).iter().filter_map(|word| parse_or_report(setting, word, "a port")).collect()
 }
 
-fn translate<T: FromStr>(setting: &Setting, text: &str, expected: &str) -> Option<T> {
-    text.parse().map_err(|_| untranslatable(setting, &format!("\"{text}\" is not {expected}"))).ok()
+fn parse_or_report<T: FromStr>(setting: &Setting, text: &str, expected: &str) -> Option<T> {
+    text.parse().map_err(|_| report_translation_error(setting, &format!("\"{text}\" is not {expected}"))).ok()
 }
 
-/// The setting of EMQ X that is made from the settings of a discovery strategy.
+/// The internal setting of EMQ X that is derived from the discovery settings. Error messages name it, as in EMQ X.
 const INTERNAL: &str = "ekka.cluster_discovery";
 
-fn untranslatable(Setting { key, reader, .. }: &Setting, why: &str) {
+fn report_translation_error(Setting { key, reader, .. }: &Setting, why: &str) {
     let text = format!("Error running translation for {INTERNAL}, [error, {key}: {why}]");
     reader.report(key, Phase::Translation, text);
 }
 
-fn required(setting: &Setting) -> String {
+fn read_required_string(setting: &Setting) -> String {
     if let Setting { written: None, key, reader, .. } = setting {
         let text = format!("Translation for '{INTERNAL}' expected to find setting '{key}' but was missing");
         reader.report(key, Phase::Translation, text);

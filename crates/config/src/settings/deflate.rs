@@ -13,59 +13,59 @@ pub struct Deflate {
     pub mem_level: u8,
     /// The strategy of zlib.
     pub strategy: DeflateStrategy,
-    /// For messages to the client.
+    /// The compression window for messages to the client.
     pub server: DeflateWindow,
-    /// For messages from the client.
+    /// The compression window for messages from the client.
     pub client: DeflateWindow,
 }
 
-/// The earlier bytes to which compressed data may refer.
+/// The sliding window of deflate: the earlier bytes to which compressed data may refer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeflateWindow {
-    /// The size, as a power of two.
+    /// The window size, as the exponent of a power of two.
     pub bits: u8,
     /// Whether the window includes earlier messages.
     pub takeover: bool,
 }
 
 impl DeflateWindow {
-    /// The valid sizes.
+    /// The valid range of window bits.
     pub const BITS: RangeInclusive<u8> = 8..=15;
 }
 
-/// The repetitions that zlib looks for.
+/// The compression strategy of zlib: the kinds of repeated strings that it searches for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeflateStrategy {
-    /// All.
+    /// Searches for all repeated strings.
     Default,
-    /// Only longer ones.
+    /// Searches only for longer repeated strings.
     Filtered,
-    /// None.
+    /// Does not search for repeated strings, and uses only Huffman coding.
     HuffmanOnly,
-    /// Only runs of one byte.
+    /// Searches only for runs of the same byte (run-length encoding).
     Rle,
 }
 
 /// Reads the options if compression is on.
-pub(super) fn deflate(
+pub(super) fn read_deflate_options(
     [on, level, mem_level, strategy, server_takeover, client_takeover, server_bits, client_bits]: &[Setting;
          8],
 ) -> Option<Deflate> {
     use DeflateStrategy::{Filtered, HuffmanOnly, Rle};
     let window = |bits: &Setting, takeover: &Setting| DeflateWindow {
-        bits: within(bits, DeflateWindow::BITS),
-        takeover: takeover.is("takeover"),
+        bits: read_number_in_range(bits, DeflateWindow::BITS),
+        takeover: takeover.has_value("takeover"),
     };
     flag(on).then(|| Deflate {
         level: choice([0, 6, 9, 1])(level),
-        mem_level: within(mem_level, 1..=9),
+        mem_level: read_number_in_range(mem_level, 1..=9),
         strategy: choice([DeflateStrategy::Default, Filtered, HuffmanOnly, Rle])(strategy),
         server: window(server_bits, server_takeover),
         client: window(client_bits, client_takeover),
     })
 }
 
-fn within(setting: &Setting, range: RangeInclusive<u8>) -> u8 {
+fn read_number_in_range(setting: &Setting, range: RangeInclusive<u8>) -> u8 {
     let valid = u8::try_from(number::<i64>(setting)).ok().filter(|it| range.contains(it));
     setting.require(valid.is_some(), &format!("must be from {} to {}", range.start(), range.end()));
     valid.unwrap_or(*range.end())

@@ -1,4 +1,4 @@
-//! `etc/plugins/emqx_exhook.conf`: gRPC servers that hear events, and decide about logins, the ACL and messages.
+//! `etc/plugins/emqx_exhook.conf`: gRPC servers that receive events, and decide about authentication, the ACL and messages.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ settings! {
     pub struct ExHook(reader) @ AtOnce {
         /// Effect of a server that fails, or has not been reached yet. `deny` refuses the login or the operation; `ignore` asks the next
         /// source. A message is published in both cases.
-        denies_on_failure: bool = |it| !it.is("ignore"), ["exhook.request_failed_action": OneOf["ignore", "deny"] = "deny"];
+        denies_on_failure: bool = |it| !it.has_value("ignore"), ["exhook.request_failed_action": OneOf["ignore", "deny"] = "deny"];
         /// Time limit for one call.
-        request_timeout: Duration = timeout, ["exhook.request_timeout": Duration = "5s"];
+        request_timeout: Duration = read_nonzero_timeout, ["exhook.request_timeout": Duration = "5s"];
         /// Longest wait between two attempts to load a server that cannot be reached; the first waits are shorter. With `false`, only
         /// `emqx_ctl exhook server enable` tries again.
-        auto_reconnect: Option<Duration> = interval, ["exhook.auto_reconnect": Text = "60s"];
+        auto_reconnect: Option<Duration> = read_optional_interval, ["exhook.auto_reconnect": Text = "60s"];
         /// Above 0 the servers are asked before users and back ends, below 0 after them and after `acl_file`. At 0 the order of
         /// `data/loaded_plugins` counts.
         hook_priority: i64 = number, ["exhook.hook_priority": Integer = "0"];
         /// Connections to each server; without a line, one for each processor core. The calls about one client use one connection.
         pool_size: Option<usize> = optional(positive), ["exhook.pool_size": Integer];
         /// In the order of their names.
-        servers: Vec<HookServer> = servers(reader);
+        servers: Vec<HookServer> = read_hook_servers(reader);
     }
 }
 
@@ -71,21 +71,21 @@ pub(crate) fn rows() -> Vec<Row> {
     [ExHook::rows(), HookServer::rows(), SocketOptions::rows()].concat()
 }
 
-/// Lines of a name without a URL are left over from a server that was commented out.
-fn servers(reader: &Reader) -> Vec<HookServer> {
-    let read = |name| HookServer::read(&reader.under(&["exhook", "server", name]), name);
-    let mut all: Vec<_> = reader.values.words_under("exhook.server").into_iter().map(read).collect();
+/// Reads the hook servers, sorted by name. Settings without a URL are left over from a disabled server, and are ignored.
+fn read_hook_servers(reader: &Reader) -> Vec<HookServer> {
+    let read = |name| HookServer::read(&reader.with_scope(&["exhook", "server", name]), name);
+    let mut all: Vec<_> = reader.values.names_under_prefix("exhook.server").into_iter().map(read).collect();
     all.retain(|server| !server.url.is_empty());
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 
-fn timeout(setting: &Setting) -> Duration {
+fn read_nonzero_timeout(setting: &Setting) -> Duration {
     let limit = duration(setting);
     setting.require(!limit.is_zero(), "must be more than 0");
     limit
 }
 
-fn interval(setting: &Setting) -> Option<Duration> {
-    if setting.is("false") { None } else { setting.parse(value::duration) }
+fn read_optional_interval(setting: &Setting) -> Option<Duration> {
+    if setting.has_value("false") { None } else { setting.parse(value::duration) }
 }

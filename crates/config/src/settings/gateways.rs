@@ -21,11 +21,11 @@ pub use options::{AutoObserve, Coap, IdentityCheck, Lwm2m, Sn, Stomp, UpdateCond
 pub struct Gateway {
     pub kind: Kind,
     pub options: Options,
-    /// Empty if there are faults.
+    /// The listeners of the gateway. Empty if a setting is invalid.
     pub listeners: Vec<Listener>,
-    /// Invalid settings, a line each. They keep the gateway from serving, but not the node.
+    /// One error message for each invalid setting. These errors stop the gateway, but not the node.
     pub faults: Vec<String>,
-    /// Probable mistakes, a line each.
+    /// One warning for each probable mistake in the settings.
     pub warnings: Vec<String>,
 }
 
@@ -39,8 +39,12 @@ pub enum Options {
 }
 
 /// Reads the loaded gateways, in the order of `data/loaded_plugins`.
-pub(super) fn gateways(reader: &Reader, plugins: &Switches, zones: &Zones) -> Vec<Gateway> {
-    plugins.listed_on().filter_map(Kind::of_plugin).map(|kind| Gateway::read(reader, kind, zones)).collect()
+pub(super) fn read_gateways(reader: &Reader, plugins: &Switches, zones: &Zones) -> Vec<Gateway> {
+    plugins
+        .enabled_names()
+        .filter_map(Kind::from_plugin_name)
+        .map(|kind| Gateway::read(reader, kind, zones))
+        .collect()
 }
 
 impl Gateway {
@@ -57,7 +61,7 @@ impl Gateway {
         if !problems.is_empty() {
             listeners.clear();
         }
-        // 4.4 opens such a port, and each handshake fails.
+        // A DTLS listener without keys stays closed. EMQ X 4.4 opens such a port, and then each handshake fails.
         let has_no_keys = |it: &mut Listener| {
             it.tls.as_ref().is_some_and(|tls| tls.certificates.is_empty() && tls.psk.is_none())
         };
@@ -65,12 +69,16 @@ impl Gateway {
             format!(
                 "{} stays closed: it needs {word}.dtls.certfile or {word}.dtls.psk_ciphers",
                 it.full_name(),
-                word = kind.word()
+                word = kind.listener_prefix()
             )
         };
         let mut warnings: Vec<String> = listeners.extract_if(.., has_no_keys).map(stays_closed).collect();
         if listeners.is_empty() && problems.is_empty() {
-            warnings.push(format!("{} has no listener: set {}.bind.udp.1", kind.plugin(), kind.word()));
+            warnings.push(format!(
+                "{} has no listener: set {}.bind.udp.1",
+                kind.plugin(),
+                kind.listener_prefix()
+            ));
         }
         let faults = problems
             .into_iter()

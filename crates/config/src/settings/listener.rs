@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::deflate::{Deflate, deflate};
+use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
 use super::zone::{Zone, Zones};
@@ -28,7 +28,7 @@ settings! {
         /// Name, such as `external`.
         name: String = name.to_owned();
         /// Address of a listener for MQTT over TCP: a port, an address with a port, or the absolute path of a Unix socket.
-        address: ListenAddress = |it| it.parse(value::listen).expect("only listeners with an address are read"), [
+        address: ListenAddress = |it| it.parse(value::parse_listen_address).expect("only listeners with an address are read"), [
             "listener.tcp.$name": Listen;
             /// Address of a listener for MQTT over TLS: a port, an address with a port, or the absolute path of a Unix socket.
             "listener.ssl.$name": Listen;
@@ -92,7 +92,7 @@ settings! {
             "listener.{ssl,wss,quic}.$name.peer_cert_as_clientid": OneOf["cn", "dn", "crt", "pem", "md5"]
         ];
         /// `None` for TCP and WebSocket without TLS.
-        tls: Option<ListenerTls> = tls(reader, protocol, peer_cert_as_username.or(peer_cert_as_clientid));
+        tls: Option<ListenerTls> = read_listener_tls(reader, protocol, peer_cert_as_username.or(peer_cert_as_clientid));
         /// `None` for other protocols.
         websocket: Option<WebSocket> = matches!(protocol, Protocol::Ws | Protocol::Wss).then(|| WebSocket::read(reader));
     }
@@ -118,7 +118,7 @@ settings! {
         max_frame_size: Option<u64> = nonzero(|it| number::<i64>(it).try_into().unwrap_or(0)),
             ["listener.{ws,wss}.$name.max_frame_size": Integer];
         /// Check of the Origin header; `None`: off.
-        origins: Option<Origins> = origins, {
+        origins: Option<OriginCheck> = read_origin_check, {
             /// Checks the Origin header of browsers.
             "listener.{ws,wss}.$name.check_origin_enable": Boolean = "false";
             /// Accepts clients without an Origin header.
@@ -127,7 +127,7 @@ settings! {
             "listener.{ws,wss}.$name.check_origins": Text;
         };
         /// Compression of messages; `None`: off.
-        compression: Option<Deflate> = deflate, {
+        compression: Option<Deflate> = read_deflate_options, {
             /// Compresses messages for clients that offer permessage-deflate. It saves bandwidth, and costs CPU time and memory.
             "listener.{ws,wss}.$name.compress": Boolean = "false";
             /// Effort of the compression. With `none` only clients compress.
@@ -161,24 +161,24 @@ pub(crate) fn rows() -> Vec<Row> {
 }
 
 /// Reads the listeners that have an address. As in EMQ X, options without an address are ignored.
-pub(super) fn listeners(reader: &Reader, zones: &Zones) -> Vec<Listener> {
+pub(super) fn read_listeners(reader: &Reader, zones: &Zones) -> Vec<Listener> {
     let read = |(protocol, name): (Protocol, &str)| {
-        let scope = ["listener", protocol.word(), name];
-        value::listen(reader.values.text(&scope.join("."))?).ok()?;
-        Some(Listener::read(&reader.under(&scope), protocol, name, zones))
+        let scope = ["listener", protocol.as_str(), name];
+        value::parse_listen_address(reader.values.text(&scope.join("."))?).ok()?;
+        Some(Listener::read(&reader.with_scope(&scope), protocol, name, zones))
     };
-    names(reader.values).filter_map(read).collect()
+    listener_names(reader.values).filter_map(read).collect()
 }
 
-/// Returns the zones that listeners name.
+/// Returns the names of the zones that the listeners refer to.
 pub(super) fn zone_names(values: &Values) -> impl Iterator<Item = &str> {
-    names(values)
-        .filter_map(|(protocol, name)| values.text(&format!("listener.{}.{name}.zone", protocol.word())))
+    listener_names(values)
+        .filter_map(|(protocol, name)| values.text(&format!("listener.{}.{name}.zone", protocol.as_str())))
 }
 
-fn names(values: &Values) -> impl Iterator<Item = (Protocol, &str)> {
+fn listener_names(values: &Values) -> impl Iterator<Item = (Protocol, &str)> {
     Protocol::ALL.into_iter().flat_map(|protocol| {
-        let names = values.words_under(&format!("listener.{}", protocol.word()));
+        let names = values.names_under_prefix(&format!("listener.{}", protocol.as_str()));
         names.into_iter().map(move |name| (protocol, name))
     })
 }
@@ -187,9 +187,16 @@ impl Listener {
     /// Returns the full name, such as `mqtt:tcp:external`. The listeners of a gateway are `coap:udp`, `coap:udp:2`, ….
     pub fn full_name(&self) -> String {
         match self.gateway {
-            Some(kind) if self.name == "1" => format!("{}:{}", kind.word(), self.protocol.word()),
+            Some(kind) if self.name == "1" => {
+                format!("{}:{}", kind.listener_prefix(), self.protocol.as_str())
+            }
             gateway => {
-                format!("{}:{}:{}", gateway.map_or("mqtt", Kind::word), self.protocol.word(), self.name)
+                format!(
+                    "{}:{}:{}",
+                    gateway.map_or("mqtt", Kind::listener_prefix),
+                    self.protocol.as_str(),
+                    self.name
+                )
             }
         }
     }
@@ -219,8 +226,8 @@ impl Protocol {
     pub const ALL: [Protocol; 5] =
         [Protocol::Tcp, Protocol::Ssl, Protocol::Ws, Protocol::Wss, Protocol::Quic];
 
-    /// Returns the word in keys and in listener names.
-    pub fn word(self) -> &'static str {
+    /// Returns the protocol's name as it appears in setting keys and listener names.
+    pub fn as_str(self) -> &'static str {
         match self {
             Protocol::Tcp => "tcp",
             Protocol::Ssl => "ssl",
@@ -232,7 +239,7 @@ impl Protocol {
         }
     }
 
-    /// Returns true if its port is one of UDP.
+    /// Returns true if the protocol runs over UDP.
     pub fn is_over_udp(self) -> bool {
         matches!(self, Protocol::Quic | Protocol::Udp | Protocol::Dtls)
     }
@@ -243,7 +250,7 @@ impl Protocol {
 pub struct AccessRule {
     /// True if matching clients may connect.
     pub allow: bool,
-    /// Network with the number of its fixed bits; `None`: all clients.
+    /// Network address and prefix length; `None` matches all clients.
     pub network: Option<(IpAddr, u8)>,
 }
 
@@ -266,7 +273,7 @@ impl AccessRule {
 
 /// Check of the Origin header of browsers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Origins {
+pub struct OriginCheck {
     /// True if a client without the header is accepted.
     pub allow_absence: bool,
     /// Accepted origins.
@@ -275,14 +282,17 @@ pub struct Origins {
 
 /// Reads rules such as `access.1 = allow 10.0.0.0/8`, in the order of their numbers.
 fn access_rules(setting: &Setting) -> Vec<AccessRule> {
-    let mut lines = setting.each();
+    let mut lines = setting.instances();
     lines.sort_by_key(|(id, _)| (id.parse::<u64>().unwrap_or(u64::MAX), *id));
     let why = "must be allow or deny, and all, an address or a network such as 10.0.0.0/8";
-    lines.iter().filter_map(|(_, line)| line.parse(|text| rule(text).ok_or_else(|| why.into()))).collect()
+    lines
+        .iter()
+        .filter_map(|(_, line)| line.parse(|text| parse_access_rule(text).ok_or_else(|| why.into())))
+        .collect()
 }
 
 /// Parses `allow` or `deny` with `all`, an address or a network.
-fn rule(text: &str) -> Option<AccessRule> {
+fn parse_access_rule(text: &str) -> Option<AccessRule> {
     let (verb, network) = text.split_once([' ', '\t'])?;
     let allow = match verb {
         "allow" => true,
@@ -309,7 +319,7 @@ fn cert_part(setting: &Setting) -> CertPart {
     choice([CommonName, DistinguishedName, Der, Pem, Md5])(setting)
 }
 
-fn tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Option<ListenerTls> {
+fn read_listener_tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Option<ListenerTls> {
     match protocol {
         Protocol::Tcp | Protocol::Ws | Protocol::Udp => None,
         Protocol::Ssl | Protocol::Wss | Protocol::Dtls => Some(ListenerTls::read(reader, identity)),
@@ -317,8 +327,8 @@ fn tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Optio
     }
 }
 
-fn origins([on, absence, allowed]: &[Setting; 3]) -> Option<Origins> {
-    flag(on).then(|| Origins { allow_absence: flag(absence), allowed: list(allowed) })
+fn read_origin_check([on, absence, allowed]: &[Setting; 3]) -> Option<OriginCheck> {
+    flag(on).then(|| OriginCheck { allow_absence: flag(absence), allowed: list(allowed) })
 }
 
 /// Settings of EMQ X 4.4 without an effect.
@@ -362,7 +372,7 @@ mod tests {
             ("deny all", "fd78::", true),
         ];
         for (text, address, fits) in cases {
-            let rule = rule(text).expect("a rule");
+            let rule = parse_access_rule(text).expect("a rule");
             assert_eq!(rule.matches(address.parse().expect("an address")), fits, "{text} {address}");
         }
     }

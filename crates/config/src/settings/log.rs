@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::reader::{Reader, Setting, bytes, choice, flag, number, path, string};
 use crate::table::{NO_ERLANG, Row, rows, settings};
-use crate::value::between;
+use crate::value::check_between;
 use crate::values::Values;
 
 settings! {
@@ -25,7 +25,7 @@ settings! {
         /// characters.
         chars_limit: Option<usize> = |it| number::<i64>(it).try_into().ok(), ["log.chars_limit": Integer = "-1"];
         /// Format of a line: text, or one JSON object.
-        json: bool = |it| it.is("json"), ["log.formatter": OneOf["text", "json"] = "text"];
+        json: bool = |it| it.has_value("json"), ["log.formatter": OneOf["text", "json"] = "text"];
         /// Maximum size of a file in bytes, and number of files; `None`: one file without a limit.
         rotation: Option<(u64, u32)> = |[on, size, count]| flag(on).then(|| (bytes(size).max(4096), number(count))), {
             /// Starts a new log file when the current one is full.
@@ -33,14 +33,14 @@ settings! {
             /// Size at which a log file is full.
             "log.rotation.size": ByteSize = "10MB";
             /// Number of log files that are kept.
-            "log.rotation.count": Integer = "5" where between::<1, 100_000>;
+            "log.rotation.count": Integer = "5" where check_between::<1, 100_000>;
         };
         /// File with the changes by operators, below `log.dir`; `off` for none. `log.rotation.size` and `log.rotation.count` limit it too.
-        audit: Option<Audit> = |it| audit(it, &dir, rotation), ["log.audit.file": File = "audit.log" @ Restart];
+        audit: Option<Audit> = |it| read_audit_log(it, &dir, rotation), ["log.audit.file": File = "audit.log" @ Restart];
         /// Additional file for events of this level and of more severe ones, such as `log.error.file = error.log`.
-        level_files: Vec<(Level, String)> = level_files, ["log.$level.file": File];
+        level_files: Vec<(Level, String)> = read_files_by_level, ["log.$level.file": File];
         /// Maximum number of events that wait to be written. Further events are dropped and counted.
-        queue_max: usize = number, ["log.drop_mode_qlen": Integer = "3000" @ Restart where between::<1, 1_000_000>];
+        queue_max: usize = number, ["log.drop_mode_qlen": Integer = "3000" @ Restart where check_between::<1, 1_000_000>];
     }
 }
 
@@ -55,28 +55,29 @@ pub enum LogTo {
     File,
     /// Standard output.
     Console,
-    /// Both.
+    /// Both files and standard output.
     Both,
 }
 
-/// `log.audit.*`: the file with the changes by operators.
+/// `log.audit.*`: the settings of the audit log, which records changes made by operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Audit {
     pub file: PathBuf,
     /// Maximum size of a file, in bytes.
     pub size_max: u64,
-    /// Number of files, with the present one.
+    /// Maximum number of files, including the current file.
     pub count_max: u32,
 }
 
-/// The audit log is always rotated: without `log.rotation`, with the default limits.
-fn audit(setting: &Setting, dir: &Path, rotation: Option<(u64, u32)>) -> Option<Audit> {
-    let (size_max, count_max) = rotation.or_else(|| Log::read(&Reader::of(&Values::default())).rotation)?;
-    (!setting.is("off")).then(|| Audit { file: dir.join(string(setting)), size_max, count_max })
+/// Reads the audit log settings. The audit log is always rotated; if `log.rotation` is off, the default limits apply.
+fn read_audit_log(setting: &Setting, dir: &Path, rotation: Option<(u64, u32)>) -> Option<Audit> {
+    let (size_max, count_max) =
+        rotation.or_else(|| Log::read(&Reader::from_values(&Values::default())).rotation)?;
+    (!setting.has_value("off")).then(|| Audit { file: dir.join(string(setting)), size_max, count_max })
 }
 
-fn level_files(setting: &Setting) -> Vec<(Level, String)> {
-    let files = setting.each().into_iter().filter(|(word, _)| *word != "audit");
+fn read_files_by_level(setting: &Setting) -> Vec<(Level, String)> {
+    let files = setting.instances().into_iter().filter(|(word, _)| *word != "audit");
     files.filter_map(|(word, file)| file.parse(|name| Ok((word.parse()?, name.to_owned())))).collect()
 }
 
@@ -90,13 +91,13 @@ pub enum Level {
     Debug,
     /// Normal events that interest an operator.
     Info,
-    /// Unusual, but correct.
+    /// Events that are unusual, but not errors.
     Notice,
-    /// Works, but needs attention.
+    /// The node still works, but needs attention.
     Warning,
-    /// Data or function was lost.
+    /// Data was lost, or a feature has stopped working.
     Error,
-    /// FlockMQ has no events of this level and the following ones.
+    /// FlockMQ logs no events of this level or a higher level.
     Critical,
     /// See `Critical`.
     Alert,
@@ -118,8 +119,8 @@ impl Level {
         Level::Emergency,
     ];
 
-    /// Returns the word in settings and log lines.
-    pub fn word(self) -> &'static str {
+    /// Returns the level's name as it appears in settings and log lines.
+    pub fn as_str(self) -> &'static str {
         match self {
             Level::All => "all",
             Level::Debug => "debug",
@@ -138,9 +139,9 @@ impl FromStr for Level {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        let known = Level::ALL.into_iter().find(|level| level.word() == word);
+        let known = Level::ALL.into_iter().find(|level| level.as_str() == word);
         known.ok_or_else(|| {
-            let words: Vec<&str> = Level::ALL.iter().map(|level| level.word()).collect();
+            let words: Vec<&str> = Level::ALL.iter().map(|level| level.as_str()).collect();
             format!("\"{word}\" is not a valid enum value, acceptable values are: {}", words.join(", "))
         })
     }

@@ -15,12 +15,12 @@ settings! {
     /// `management.*` and `dashboard.*`.
     #[derive(Debug, Clone)]
     pub struct Management(reader, plugins: &Switches) @ AtOnce {
-        listeners: Vec<HttpListener> = listeners(reader, plugins);
+        listeners: Vec<HttpListener> = read_http_listeners(reader, plugins);
         /// Items of a list if the request has no `_limit`. A request gets up to 10,000 items, or this number if it is larger.
         row_limit: usize = positive, ["management.max_row_limit": Integer = "10000"];
         /// File with applications, a line `id:secret` for each. They are created at each start, with these secrets.
         bootstrap_apps_file: Option<PathBuf> = optional(path), ["management.bootstrap_apps_file": File];
-        first_application: FirstAccount = account, {
+        first_application: InitialAccount = account, {
             /// Application that can log in to the HTTP API while no application has this id.
             "management.default_application.id": Text = "admin";
             /// Secret of that application. `public` counts only for requests from this host.
@@ -28,7 +28,7 @@ settings! {
         };
         /// Secret of new applications that name none. Without it they get a random one.
         application_secret: Option<Secret> = optional(secret), ["management.application.default_secret": Text];
-        first_user: FirstAccount = account, {
+        first_user: InitialAccount = account, {
             /// User who can log in while no user has this name.
             "dashboard.default_user.login": Text = "admin";
             /// Password of that user. `public` counts only for requests from this host.
@@ -46,7 +46,7 @@ settings! {
         /// Listens on IPv6 too, if the address is only a port.
         inet6: bool = flag, ["{management,dashboard}.listener.{http,https}.inet6": Boolean = "false"];
         /// Address of the HTTP API. Without it the API is only on the Unix socket in the data directory.
-        address: SocketAddr = |it| if inet6 { with_ipv6(address(it)) } else { address(it) }, [
+        address: SocketAddr = |it| if inet6 { to_ipv6_wildcard(address(it)) } else { address(it) }, [
             "management.listener.http": Listen;
             /// Address of the HTTP API over TLS.
             "management.listener.https": Listen;
@@ -81,7 +81,7 @@ settings! {
         /// File of the authorities for client certificates.
         cacertfile: Option<PathBuf> = optional(path), ["{management,dashboard}.listener.https.cacertfile": File];
         /// `verify_peer` requests a certificate from clients and checks it.
-        verify_peer: bool = |it| it.is("verify_peer"), ["{management,dashboard}.listener.https.verify": Atom];
+        verify_peer: bool = |it| it.has_value("verify_peer"), ["{management,dashboard}.listener.https.verify": Atom];
         /// Refuses clients without a certificate.
         fail_if_no_peer_cert: bool = flag, ["{management,dashboard}.listener.https.fail_if_no_peer_cert": Boolean];
         /// Versions of TLS: `tlsv1.3`, `tlsv1.2`. Without it both.
@@ -95,22 +95,22 @@ pub(crate) fn rows() -> Vec<Row> {
 
 /// Name and password of an account from the configuration.
 #[derive(Debug, Clone)]
-pub struct FirstAccount {
+pub struct InitialAccount {
     pub name: String,
     pub password: Secret,
 }
 
-fn account([name, password]: &[Setting; 2]) -> FirstAccount {
-    FirstAccount { name: string(name), password: secret(password) }
+fn account([name, password]: &[Setting; 2]) -> InitialAccount {
+    InitialAccount { name: string(name), password: secret(password) }
 }
 
 /// Checks all four listeners, and returns those that have an address and whose plugin is on.
-fn listeners(reader: &Reader, plugins: &Switches) -> Vec<HttpListener> {
+fn read_http_listeners(reader: &Reader, plugins: &Switches) -> Vec<HttpListener> {
     let mut listeners = Vec::new();
     for (service, plugin) in [("management", "emqx_management"), ("dashboard", "emqx_dashboard")] {
         for scheme in ["http", "https"] {
             let scope = [service, "listener", scheme];
-            let listener = HttpListener::read(&reader.under(&scope), service, scheme);
+            let listener = HttpListener::read(&reader.with_scope(&scope), service, scheme);
             if plugins.is_on(plugin) && reader.values.text(&scope.join(".")).is_some() {
                 listeners.push(listener);
             }
@@ -120,7 +120,7 @@ fn listeners(reader: &Reader, plugins: &Switches) -> Vec<HttpListener> {
 }
 
 fn address(setting: &Setting) -> SocketAddr {
-    let address = setting.parse(|text| match value::listen(text)? {
+    let address = setting.parse(|text| match value::parse_listen_address(text)? {
         ListenAddress::Socket(address) => Ok(address),
         ListenAddress::Path(_) => Err("must be a port or an address with a port".to_owned()),
     });
@@ -128,7 +128,7 @@ fn address(setting: &Setting) -> SocketAddr {
     address.unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
 }
 
-fn with_ipv6(address: SocketAddr) -> SocketAddr {
+fn to_ipv6_wildcard(address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() { (Ipv6Addr::UNSPECIFIED, address.port()).into() } else { address }
 }
 

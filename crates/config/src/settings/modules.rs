@@ -9,19 +9,19 @@ use crate::environment::Environment;
 use crate::reader::{Reader, Setting, duration, list, nonzero, number};
 use crate::switches::{Switch, SwitchFile, Switches};
 use crate::table::{Row, rows, settings};
-use crate::value::{between, not_negative};
+use crate::value::{check_between, check_not_negative};
 
 settings! {
     /// Modules and plugins, and `module.*`. The lists of a running node replace those of the files.
     #[derive(Debug, Clone)]
     pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) @ AtOnce {
         /// File that lists the modules and whether they are on.
-        module_file: SwitchFile = |it| switch_file(it, "data/loaded_modules", MODULES, environment.names("EMQX_LOADED_MODULES")),
+        module_file: SwitchFile = |it| switch_file(it, "data/loaded_modules", MODULES, environment.list_items("EMQX_LOADED_MODULES")),
             ["modules.loaded_file": Text @ Restart];
         /// The list of modules.
-        loaded: Switches = running.map_or_else(|| switches(reader, &module_file), |it| it.loaded.clone());
+        loaded: Switches = running.map_or_else(|| read_switches(reader, &module_file), |it| it.loaded.clone());
         /// The file of the list of plugins. The loader reads the directory, before there are any settings.
-        plugin_file: SwitchFile = |[_directory, it]| switch_file(it, "data/loaded_plugins", PLUGINS, environment.names("EMQX_LOADED_PLUGINS")), {
+        plugin_file: SwitchFile = |[_directory, it]| switch_file(it, "data/loaded_plugins", PLUGINS, environment.list_items("EMQX_LOADED_PLUGINS")), {
             /// Directory of the configuration files of the plugins.
             "plugins.etc_dir": Text @ Restart;
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
@@ -32,17 +32,17 @@ settings! {
         /// The list of plugins.
         plugins: Switches = plugin_switches(reader, &plugin_file, &enabled, running);
         /// Modules and plugins that a user has switched on and FlockMQ does not have.
-        absent: Vec<String> = [unsupported(&loaded, MODULES), unsupported(&plugins, PLUGINS)].concat();
+        absent: Vec<String> = [unsupported_names(&loaded, MODULES), unsupported_names(&plugins, PLUGINS)].concat();
         /// True if the rules of `acl_file` are checked.
         acl_internal: bool = loaded.is_on("emqx_mod_acl_internal");
         /// QoS of the `$SYS` messages about clients that connect and disconnect.
         presence_qos: Option<u8> = |it| loaded.is_on("emqx_mod_presence").then_some(number(it)),
-            ["module.presence.qos": Integer = "1" where between::<0, 2>];
+            ["module.presence.qos": Integer = "1" where check_between::<0, 2>];
         /// True if `$delayed/SECONDS/TOPIC` delays a message.
         delayed: bool = loaded.is_on("emqx_mod_delayed");
         /// Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on
         /// in `modules.loaded_file`.
-        max_delayed_messages: Option<u64> = nonzero(number), ["module.delayed.max_delayed_messages": Integer = "0" where not_negative];
+        max_delayed_messages: Option<u64> = nonzero(number), ["module.delayed.max_delayed_messages": Integer = "0" where check_not_negative];
         /// Receiver of the metrics; `None`: nothing is pushed.
         push_gateway: Option<PushGateway> =
             Some(PushGateway::read(reader)).filter(|it| !it.server.is_empty() && plugins.is_on("emqx_prometheus"));
@@ -61,7 +61,7 @@ settings! {
         top_k_num: usize = |it| number::<usize>(it).clamp(1, 1_000), ["module.slow_subs.top_k_num": Integer = "10"];
         /// Time that is measured, from the arrival of a message at the broker. internal: until it is sent to the client. whole, response:
         /// with QoS 1 and 2 until the client acknowledges it.
-        until_acknowledged: bool = |it| !it.is("internal"),
+        until_acknowledged: bool = |it| !it.has_value("internal"),
             ["module.slow_subs.stats_type": OneOf["whole", "internal", "response"] = "whole"];
     }
 }
@@ -70,11 +70,11 @@ pub(crate) fn rows() -> Vec<Row> {
     [Modules::rows(), SlowSubscriptions::rows(), Rewriting::rows(), IGNORED.to_vec()].concat()
 }
 
-/// The answer to a user who asks for `emqx_exproto`.
+/// The error message for a user who tries to enable `emqx_exproto`.
 pub const EXPROTO_REFUSAL: &str =
     "emqx_exproto is not available, and EMQX has removed it too: let your protocol's server connect by MQTT";
 
-/// Modules in the shipped list.
+/// The modules in the shipped `loaded_modules` file, and whether each is on.
 const MODULES: &[(&str, bool)] = &[
     ("emqx_mod_acl_internal", true),
     ("emqx_mod_presence", true),
@@ -86,7 +86,7 @@ const MODULES: &[(&str, bool)] = &[
     ("emqx_mod_slow_subs", false),
 ];
 
-/// Plugins in the shipped list.
+/// The plugins in the shipped `loaded_plugins` file, and whether each is on.
 pub(super) const PLUGINS: &[(&str, bool)] = &[
     ("emqx_management", true),
     ("emqx_dashboard", true),
@@ -98,7 +98,7 @@ pub(super) const PLUGINS: &[(&str, bool)] = &[
     ("emqx_bridge_mqtt", false),
 ];
 
-/// Modules and plugins whose function FlockMQ has.
+/// The modules and plugins of EMQ X that FlockMQ implements.
 const SUPPORTED: &[&str] = &[
     "emqx_mod_acl_internal",
     "emqx_mod_presence",
@@ -127,7 +127,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_web_hook",
 ];
 
-/// As in the container image of 4.4, a variable adds the names in `forced` to the list.
+/// Locates a module or plugin list. As in the container image of 4.4, an environment variable adds the `forced` names.
 fn switch_file(
     setting: &Setting,
     usual: &str,
@@ -139,11 +139,11 @@ fn switch_file(
     SwitchFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect() }
 }
 
-/// Reads a list, and adds the names of its variable.
-fn switches(reader: &Reader, file: &SwitchFile) -> Switches {
+/// Reads a module or plugin list, and switches on the names that an environment variable forces.
+fn read_switches(reader: &Reader, file: &SwitchFile) -> Switches {
     let mut all = file.read().unwrap_or_else(|why| {
-        reader.invalid(&file.key, &why);
-        Switches::of(file.shipped)
+        reader.report_invalid(&file.key, &why);
+        Switches::from_entries(file.shipped)
     });
     file.forced.iter().for_each(|name| all.set(name, Switch::On));
     all
@@ -160,7 +160,7 @@ fn plugin_names(setting: &Setting) -> Vec<String> {
     names
 }
 
-/// A running node keeps its list until `enabled` changes. Then it gets the list of its next start.
+/// Returns the plugin list. A running node keeps its list until `enabled` changes, and then reads it as at a start.
 fn plugin_switches(
     reader: &Reader,
     file: &SwitchFile,
@@ -170,17 +170,17 @@ fn plugin_switches(
     if let Some(running) = running.filter(|it| it.enabled == enabled) {
         return running.plugins.clone();
     }
-    let mut all = switches(reader, file);
-    // The order is that of authentication, and has to be the same after a restart.
+    let mut all = read_switches(reader, file);
+    // The list order is the order of authentication, so it must be the same after a restart.
     for name in enabled {
-        all.change(name, Switch::On);
+        all.set_and_move_to_end(name, Switch::On);
     }
     all
 }
 
 /// Returns the unsupported names that a user has added. The shipped lists contain unsupported names too.
-fn unsupported(all: &Switches, shipped: &[(&str, bool)]) -> Vec<String> {
-    let added = all.listed_on().filter(|name| !shipped.contains(&(name, true)));
+fn unsupported_names(all: &Switches, shipped: &[(&str, bool)]) -> Vec<String> {
+    let added = all.enabled_names().filter(|name| !shipped.contains(&(name, true)));
     added.filter(|name| !SUPPORTED.contains(name) && !is_back_end(name)).map(str::to_owned).collect()
 }
 

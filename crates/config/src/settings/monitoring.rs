@@ -44,7 +44,7 @@ fn headers(setting: &Setting) -> Vec<(String, Secret)> {
     for header in string(setting).split(',').filter(|header| !header.trim().is_empty()) {
         match header.split_once('=') {
             Some((name, value)) => headers.push((name.trim().into(), Secret::new(value.trim().into()))),
-            None => setting.invalid("must be a list of NAME=VALUE"),
+            None => setting.report_invalid("must be a list of NAME=VALUE"),
         }
     }
     headers
@@ -64,7 +64,7 @@ pub(crate) const TELEMETRY: &[Row] = rows! {
     "telemetry.report_interval": Seconds = "7d" => NoEffect(NO_TELEMETRY);
 };
 
-/// EMQ X 4.4 has the same keys in `etc/emqx.conf`, with other defaults.
+/// The telemetry keys that EMQ X 4.4 also has in `etc/emqx.conf`, where their defaults differ.
 pub(crate) const CORE_TELEMETRY: &[Row] = rows! {
     "telemetry.enabled": Boolean = "false" => NoEffect(NO_TELEMETRY);
     "telemetry.url": Text = "https://telemetry-emqx-io.bigpar.vercel.app/api/telemetry" => NoEffect(NO_TELEMETRY);

@@ -8,7 +8,7 @@ use crate::problem::Phase;
 use crate::reader::{Setting, bytes, duration, flag, list, number, optional, path, positive, secret, string};
 use crate::ssl_dist;
 use crate::table::{NO_ERLANG, Row, rows, settings};
-use crate::value::{self, Secret, between};
+use crate::value::{self, Secret, check_between};
 
 settings! {
     /// `node.*`. The transport between nodes is the text of `cluster.proto_dist`.
@@ -16,7 +16,7 @@ settings! {
     pub struct Node(reader, transport: Option<&str>, epmd: Option<u16>) {
         /// Name of this node, `Name@Host`. Host is an address or a host name that the other nodes can reach. The name cannot
         /// change while the node is a member of a cluster.
-        name: String = name, ["node.name": Text = "emqx@127.0.0.1"];
+        name: String = read_node_name, ["node.name": Text = "emqx@127.0.0.1"];
         /// File of Erlang terms that names the certificates for TLS between nodes.
         ssl_dist_optfile: Option<PathBuf> = |it| tls_file(it, transport), ["node.ssl_dist_optfile": Text];
         /// Secret that the nodes of a cluster share. Nodes never send it; they prove that they know it.
@@ -37,24 +37,24 @@ settings! {
         /// Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.
         rack: Option<String> = optional(string), ["node.rack": Text];
         /// Number of threads that serve clients; 0 is one for each core.
-        shards: usize = number, ["node.shards": Integer = "0" where between::<0, 256>];
+        shards: usize = number, ["node.shards": Integer = "0" where check_between::<0, 256>];
         /// Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time
         /// that the load balancer needs to take a node out.
-        stop_wait_health_check: Duration = stop_time, ["node.stop_wait_health_check": DurationOr["0s"] = "0s" @ AtOnce];
+        stop_wait_health_check: Duration = read_stop_duration, ["node.stop_wait_health_check": DurationOr["0s"] = "0s" @ AtOnce];
         /// Longest time of a stop, in which clients and sessions move to the other nodes. A node with nothing to hand over stops at once.
         /// Keep it below the time after which the process is killed, such as the grace period of a pod.
-        stop_timeout: Duration = |it| stop_limit(it, stop_wait_health_check), ["node.stop_timeout": Duration = "30s" @ AtOnce];
+        stop_timeout: Duration = |it| read_stop_timeout(it, stop_wait_health_check), ["node.stop_timeout": Duration = "30s" @ AtOnce];
         /// Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait
         /// for it. With `0s` the stopping node publishes them at once.
-        stop_will_delay: Duration = stop_time, ["node.stop_will_delay": DurationOr["0s"] = "10s" @ AtOnce];
+        stop_will_delay: Duration = read_stop_duration, ["node.stop_will_delay": DurationOr["0s"] = "10s" @ AtOnce];
         /// Address on which this node listens for its peers.
-        dist_use_interface: IpAddr = |it| interface(it, transport), ["node.dist_use_interface": Text where ip_address];
+        dist_use_interface: IpAddr = |it| read_interface_address(it, transport), ["node.dist_use_interface": Text where check_ip_address];
         /// First and last port for peers in epmd mode.
         dist_listen: (u16, u16) = port_range, {
             /// First port that this node tries for its peers, if `WITH_EPMD` is set.
-            "node.dist_listen_min": Integer where between::<1, 65_535>;
+            "node.dist_listen_min": Integer where check_between::<1, 65_535>;
             /// Last port that this node tries for its peers, if `WITH_EPMD` is set.
-            "node.dist_listen_max": Integer where between::<1, 65_535>;
+            "node.dist_listen_max": Integer where check_between::<1, 65_535>;
         };
         /// Port of epmd; `None`: the node does not use epmd.
         epmd: Option<u16> = epmd;
@@ -86,7 +86,7 @@ impl Node {
     }
 }
 
-/// Returns the offset from 4370 of the port of a node in ekka mode: the number at the end of its short name, modulo 60000.
+/// Returns the offset of a node's port from 4370 in ekka mode: the number at the end of its short name, modulo 60000.
 pub fn port_offset(name: &str) -> u16 {
     let short = name.split('@').next().unwrap_or(name);
     let digits = short.len() - short.trim_end_matches(|c: char| c.is_ascii_digit()).len();
@@ -105,9 +105,9 @@ pub enum MemoryLimit {
     Off,
 }
 
-fn name(setting: &Setting) -> String {
+fn read_node_name(setting: &Setting) -> String {
     let name = string(setting);
-    if let Err(why) = node_name(&name) {
+    if let Err(why) = validate_node_name(&name) {
         setting.reader.report(&setting.key, Phase::Validation, why);
     }
     name
@@ -117,14 +117,14 @@ fn name(setting: &Setting) -> String {
 ///
 /// # Errors
 /// The reason why it is not a valid name.
-pub fn node_name(name: &str) -> Result<(), String> {
-    is_node_name(name).map_err(|why| match value::remedy(name) {
+pub fn validate_node_name(name: &str) -> Result<(), String> {
+    check_node_name_syntax(name).map_err(|why| match value::syntax_advice(name) {
         "" => why.to_owned(),
         remedy => why.trim_end_matches('.').to_owned() + remedy,
     })
 }
 
-fn is_node_name(name: &str) -> Result<(), &'static str> {
+fn check_node_name_syntax(name: &str) -> Result<(), &'static str> {
     let (short, host) = match name.split_once('@') {
         Some((short, host)) => (short, Some(host)),
         None => (name, None),
@@ -144,14 +144,14 @@ fn is_node_name(name: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// With `inet_tls` there is always a file, and [`ssl_dist::read`] has accepted it.
+/// Reads the path of the TLS options file. With `inet_tls` there is always a path, checked by [`ssl_dist::read`].
 fn tls_file(setting: &Setting, transport: Option<&str>) -> Option<PathBuf> {
     setting.require(!string(setting).contains(' '), "the path must not contain a blank");
     let mut file = optional(path)(setting);
     if transport == Some("inet_tls") {
         let root = setting.reader.root;
         if let Err(why) = ssl_dist::read(file.get_or_insert_with(|| root.join("etc/ssl_dist.conf")), root) {
-            setting.invalid(&why);
+            setting.report_invalid(&why);
         }
     }
     file
@@ -165,7 +165,7 @@ fn memory_limit(setting: &Setting) -> MemoryLimit {
     }
 }
 
-fn interface(setting: &Setting, transport: Option<&str>) -> IpAddr {
+fn read_interface_address(setting: &Setting, transport: Option<&str>) -> IpAddr {
     let address = string(setting).parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     // The shipped file has 0.0.0.0. A node that uses IPv6 between nodes listens on all IPv6 addresses instead.
     if address.is_unspecified() && transport == Some("inet6_tcp") {
@@ -175,7 +175,7 @@ fn interface(setting: &Setting, transport: Option<&str>) -> IpAddr {
     }
 }
 
-/// As in Erlang: the system chooses a port if there is no first one, and the first port is the only one if there is no last one.
+/// Reads the port range as Erlang does: without a minimum the OS chooses a port; without a maximum only the minimum is used.
 fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
     let first = number(min);
     let last = max.parse(value::number).filter(|_| first != 0).unwrap_or(first);
@@ -183,14 +183,14 @@ fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
     (first, last)
 }
 
-fn stop_time(setting: &Setting) -> Duration {
-    let time = if setting.is("0s") { Duration::ZERO } else { duration(setting) };
+fn read_stop_duration(setting: &Setting) -> Duration {
+    let time = if setting.has_value("0s") { Duration::ZERO } else { duration(setting) };
     setting.require(time <= Duration::from_secs(86_400), "must be at most 1d");
     time
 }
 
-fn stop_limit(setting: &Setting, health_check: Duration) -> Duration {
-    let limit = stop_time(setting);
+fn read_stop_timeout(setting: &Setting, health_check: Duration) -> Duration {
+    let limit = read_stop_duration(setting);
     let is_enough = limit.saturating_sub(health_check) >= Duration::from_secs(2);
     setting.require(is_enough, "must be at least 2s more than node.stop_wait_health_check");
     limit
@@ -198,7 +198,7 @@ fn stop_limit(setting: &Setting, health_check: Duration) -> Duration {
 
 /// Returns zero for `off`.
 fn backup_interval(setting: &Setting) -> Duration {
-    if setting.is("off") {
+    if setting.has_value("off") {
         return Duration::ZERO;
     }
     let interval = duration(setting);
@@ -206,21 +206,21 @@ fn backup_interval(setting: &Setting) -> Duration {
     interval
 }
 
-fn ip_address(text: &str) -> Option<String> {
+fn check_ip_address(text: &str) -> Option<String> {
     text.parse::<IpAddr>().is_err().then(|| "bad_node_dist_use_interface: it is not an IP address".into())
 }
 
-fn not_off(text: &str) -> Option<String> {
+fn check_not_off(text: &str) -> Option<String> {
     (text == "off").then(|| "should be 'on' or comment the line!".into())
 }
 
-fn dist_buffer(text: &str) -> Option<String> {
+fn check_dist_buffer_size(text: &str) -> Option<String> {
     let is_valid = (1024..=2_097_151 * 1024).contains(&value::byte_size(text).ok()?);
     (!is_valid).then(|| "must be between 1KB and 2097151KB".into())
 }
 
-fn rpc_clients(text: &str) -> Option<String> {
-    between::<0, 255>(text).map(|_| "must greater than 0 and less than 256".into())
+fn check_rpc_client_count(text: &str) -> Option<String> {
+    check_between::<0, 255>(text).map(|_| "must greater than 0 and less than 256".into())
 }
 
 const BATCHED: &str = "messages between nodes are batched by themselves, over lanes that resume";
@@ -228,11 +228,11 @@ const ONE_PORT: &str = "nodes speak over one port; there is no second one";
 
 /// Settings of EMQ X 4.4 without an effect.
 const IGNORED: &[Row] = rows! {
-    "node.heartbeat": Flag where not_off => NoEffect(NO_ERLANG);
-    "node.async_threads": Integer where between::<0, 1024> => NoEffect(NO_ERLANG);
-    "node.process_limit": Integer where between::<1024, 134_217_727> => NoEffect(NO_ERLANG);
-    "node.max_ports": Integer where between::<1024, 134_217_727> => NoEffect("the limit of the process on open files (ulimit -n) decides");
-    "node.dist_buffer_size": ByteSize where dist_buffer => Later("the lanes between nodes have a fixed limit yet");
+    "node.heartbeat": Flag where check_not_off => NoEffect(NO_ERLANG);
+    "node.async_threads": Integer where check_between::<0, 1024> => NoEffect(NO_ERLANG);
+    "node.process_limit": Integer where check_between::<1024, 134_217_727> => NoEffect(NO_ERLANG);
+    "node.max_ports": Integer where check_between::<1024, 134_217_727> => NoEffect("the limit of the process on open files (ulimit -n) decides");
+    "node.dist_buffer_size": ByteSize where check_dist_buffer_size => Later("the lanes between nodes have a fixed limit yet");
     "node.global_gc_interval": Seconds => NoEffect(NO_ERLANG);
     "node.fullsweep_after": Integer = "1000" => NoEffect(NO_ERLANG);
     "node.max_ets_tables": Integer = "256000" => NoEffect(NO_ERLANG);
@@ -250,7 +250,7 @@ const IGNORED: &[Row] = rows! {
     "rpc.keyfile": Text => NoEffect(ONE_PORT);
     "rpc.cacertfile": Text => NoEffect(ONE_PORT);
     "rpc.tcp_server_ip": Text = "0.0.0.0" => NoEffect(ONE_PORT);
-    "rpc.tcp_client_num": Integer = "0" where rpc_clients => NoEffect(BATCHED);
+    "rpc.tcp_client_num": Integer = "0" where check_rpc_client_count => NoEffect(BATCHED);
     "rpc.connect_timeout": Duration = "5s" => NoEffect(ONE_PORT);
     "rpc.send_timeout": Duration = "5s" => NoEffect(BATCHED);
     "rpc.authentication_timeout": Duration = "5s" => NoEffect(ONE_PORT);
@@ -271,19 +271,21 @@ mod tests {
     #[test]
     fn node_names_are_name_at_host() {
         for good in ["emqx@127.0.0.1", "emqx-1@h.x", "E_1@localhost", "3@h", "emqx@fd77::11"] {
-            assert_eq!(node_name(good), Ok(()), "{good}");
+            assert_eq!(validate_node_name(good), Ok(()), "{good}");
         }
         for bad in ["em!qx@127.0.0.1", "@h", "", "é@h", "a b@h"] {
             assert_eq!(
-                node_name(bad),
+                validate_node_name(bad),
                 Err("Invalid node name, should be of format '^[0-9A-Za-z_-]+$'.".to_owned()),
                 "{bad}"
             );
         }
-        assert!(node_name("\"emqx@h\"").unwrap_err().ends_with(". Remove the quotes"));
-        assert!(node_name("emqx@h # mine").unwrap_err().ends_with(". A comment needs a line of its own"));
+        assert!(validate_node_name("\"emqx@h\"").unwrap_err().ends_with(". Remove the quotes"));
+        assert!(
+            validate_node_name("emqx@h # mine").unwrap_err().ends_with(". A comment needs a line of its own")
+        );
         for bad in ["emqx", "emqx@", "emqx@a@b", "emqx@a b", "emqx@a/b"] {
-            let text = node_name(bad).unwrap_err();
+            let text = validate_node_name(bad).unwrap_err();
             assert!(text.starts_with("Can't set long node name!"), "{bad}");
         }
     }

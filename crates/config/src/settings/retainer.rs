@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::reader::{Reader, flag, milliseconds, nonzero, number, size};
 use crate::switches::Switches;
 use crate::table::{Row, rows, settings};
-use crate::value::not_negative;
+use crate::value::check_not_negative;
 use crate::values::Values;
 
 settings! {
@@ -15,7 +15,7 @@ settings! {
         /// True if messages are retained.
         enabled: bool = plugins.is_on("emqx_retainer");
         /// Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.
-        max_retained_messages: Option<usize> = nonzero(number), ["retainer.max_retained_messages": Integer = "0" where not_negative];
+        max_retained_messages: Option<usize> = nonzero(number), ["retainer.max_retained_messages": Integer = "0" where check_not_negative];
         /// Largest payload that is retained; 0 is no limit.
         max_payload_size: Option<usize> = nonzero(size), ["retainer.max_payload_size": ByteSize = "1MB"];
         /// Lifetime of a retained message that has no expiry interval of its own; 0 is forever.
@@ -30,9 +30,9 @@ pub(crate) fn rows() -> Vec<Row> {
 }
 
 impl Default for Retainer {
-    /// Returns the shipped settings.
+    /// Returns the settings of the shipped configuration files.
     fn default() -> Self {
-        Self::read(&Reader::of(Values::shipped()), &Switches::of(super::modules::PLUGINS))
+        Self::read(&Reader::from_values(Values::shipped()), &Switches::from_entries(super::modules::PLUGINS))
     }
 }
 

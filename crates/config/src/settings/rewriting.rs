@@ -1,4 +1,4 @@
-//! The settings of `emqx_mod_rewrite` and `emqx_mod_subscription`. The modules check the texts when they are loaded.
+//! The settings of `emqx_mod_rewrite` and `emqx_mod_subscription`. The modules validate the values when they are loaded.
 
 use crate::reader::{Setting, number};
 use crate::table::settings;
@@ -8,11 +8,11 @@ settings! {
     #[derive(Debug, Clone, Default)]
     pub struct Rewriting(reader) @ AtOnce {
         /// `FILTER REGEX TARGET`: rewrites the topics of messages and the filters of subscriptions. `emqx_mod_rewrite` must be on.
-        common_rules: Vec<(String, String)> = last_first, ["module.rewrite.rule.$id": Text];
+        common_rules: Vec<(String, String)> = read_rules_descending, ["module.rewrite.rule.$id": Text];
         /// A rewrite rule only for messages.
-        publish_rules: Vec<(String, String)> = last_first, ["module.rewrite.pub.rule.$id": Text];
+        publish_rules: Vec<(String, String)> = read_rules_descending, ["module.rewrite.pub.rule.$id": Text];
         /// A rewrite rule only for subscriptions.
-        subscribe_rules: Vec<(String, String)> = last_first, ["module.rewrite.sub.rule.$id": Text];
+        subscribe_rules: Vec<(String, String)> = read_rules_descending, ["module.rewrite.sub.rule.$id": Text];
         /// The subscriptions that each client gets.
         subscriptions: Vec<ServerSubscription> = subscriptions, {
             /// Filter that the server subscribes for each client that connects. The levels `%c` and `%u` are its client id and user
@@ -41,18 +41,18 @@ pub struct ServerSubscription {
     pub retain_handling: i64,
 }
 
-/// The order of 4.4: ids compare as texts, so 9 comes before 2, 2 before 10, and 10 before 1.
-fn last_first(setting: &Setting) -> Vec<(String, String)> {
-    let lines = setting.each().into_iter().rev();
+/// Reads the rules in the order of EMQ X 4.4: descending by id as text, so 9 comes before 2, 2 before 10, and 10 before 1.
+fn read_rules_descending(setting: &Setting) -> Vec<(String, String)> {
+    let lines = setting.instances().into_iter().rev();
     lines.filter_map(|(_, line)| Some((line.key.clone(), line.text()?.to_owned()))).collect()
 }
 
 fn subscriptions([topic, options @ ..]: &[Setting; 5]) -> Vec<ServerSubscription> {
     let read = |(id, topic): (&str, Setting)| {
         let [qos, no_local, retain_as_published, retain_handling] =
-            options.each_ref().map(|it| number(&it.with(id)));
+            options.each_ref().map(|it| number(&it.instance(id)));
         let (id, topic) = (id.to_owned(), topic.text()?.to_owned());
         Some(ServerSubscription { id, topic, qos, no_local, retain_as_published, retain_handling })
     };
-    topic.each().into_iter().filter_map(read).collect()
+    topic.instances().into_iter().filter_map(read).collect()
 }

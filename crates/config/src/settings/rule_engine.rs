@@ -1,4 +1,4 @@
-//! `etc/plugins/emqx_rule_engine.conf`. The rules themselves are data of the cluster, and no settings.
+//! `etc/plugins/emqx_rule_engine.conf`. The rules themselves are not settings, but data that the cluster stores.
 
 use crate::reader::{Setting, flag};
 use crate::table::settings;
@@ -24,27 +24,28 @@ settings! {
         /// With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names:
         /// client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked,
         /// message_dropped.
-        events: Vec<(String, u8)> = published, ["rule_engine.events.$name": Text = "off, qos1"];
+        events: Vec<(String, u8)> = read_published_events, ["rule_engine.events.$name": Text = "off, qos1"];
     }
 }
 
-/// The names of the events that are on, each with its QoS.
-fn published(setting: &Setting) -> Vec<(String, u8)> {
-    let event = |name: &str| Some((name.to_owned(), qos(name, setting.with(name).text()?).ok()??));
+/// Returns the name and the QoS of each event whose publishing is enabled.
+fn read_published_events(setting: &Setting) -> Vec<(String, u8)> {
+    let event =
+        |name: &str| Some((name.to_owned(), parse_event_qos(name, setting.instance(name).text()?).ok()??));
     EVENTS.into_iter().filter_map(event).collect()
 }
 
-/// An invalid line is only a warning, because releases without rules start with it.
+/// Returns a warning for each invalid event setting. These are not errors, as releases without rules start with them.
 pub(crate) fn warnings(values: &Values) -> Vec<String> {
     let warning = |name: &str| {
         let key = format!("rule_engine.events.{name}");
-        qos(name, values.text(&key)?).err().map(|why| format!("{key} has no effect: {why}"))
+        parse_event_qos(name, values.text(&key)?).err().map(|why| format!("{key} has no effect: {why}"))
     };
-    values.words_under("rule_engine.events").into_iter().filter_map(warning).collect()
+    values.names_under_prefix("rule_engine.events").into_iter().filter_map(warning).collect()
 }
 
-/// Reads the line of an event; `None` if it is off.
-fn qos(name: &str, text: &str) -> Result<Option<u8>, String> {
+/// Parses the setting of an event and returns its QoS; `None` if the event is off.
+fn parse_event_qos(name: &str, text: &str) -> Result<Option<u8>, String> {
     match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
         ["off", ..] => Ok(None),
         _ if !EVENTS.contains(&name) => Err(format!("the events are {}", EVENTS.join(", "))),
@@ -64,8 +65,11 @@ mod tests {
         for (text, expected) in
             [("off, qos1", None), ("on", Some(1)), ("on,qos0", Some(0)), ("on , qos2", Some(2))]
         {
-            assert_eq!(qos("message_acked", text), Ok(expected));
+            assert_eq!(parse_event_qos("message_acked", text), Ok(expected));
         }
-        assert!(qos("message_acked", "on, qos3").is_err() && qos("sunrise", "on").is_err());
+        assert!(
+            parse_event_qos("message_acked", "on, qos3").is_err()
+                && parse_event_qos("sunrise", "on").is_err()
+        );
     }
 }

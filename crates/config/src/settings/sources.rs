@@ -2,7 +2,7 @@
 
 use super::back_ends::table::BACK_ENDS;
 
-/// The name of the hook servers among the sources.
+/// The name under which the hook servers appear as a source of authentication and ACL.
 pub const HOOK_SOURCE: &str = "exhook";
 
 /// The sources of authentication and ACL, by the names of 4.4: `mnesia` stands for the built-in users and ACL, `file` for `acl_file`.
@@ -13,7 +13,7 @@ pub(crate) fn known_sources() -> Vec<&'static str> {
     all
 }
 
-/// Other words for sources in the settings, and in the names of old plugins.
+/// Aliases of source names, as used in settings and in the names of old plugins.
 const ALIASES: &[(&str, &str)] = &[
     ("mongodb", "mongo"),
     ("postgres", "pgsql"),
@@ -24,13 +24,13 @@ const ALIASES: &[(&str, &str)] = &[
     ("clientid", "mnesia"),
 ];
 
-/// Returns the usual name of a source.
+/// Returns the canonical name of a source, given its name or an alias.
 pub(crate) fn source_name(word: &str) -> Option<&'static str> {
     let word = ALIASES.iter().find(|(alias, _)| *alias == word).map_or(word, |(_, usual)| usual);
     known_sources().into_iter().find(|name| *name == word)
 }
 
 /// Splits a list of sources at commas and blanks. `none` stands for an empty list.
-pub(crate) fn source_words(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn split_source_list(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ' ', '\t']).filter(|word| !word.is_empty() && *word != "none")
 }

@@ -1,4 +1,4 @@
-//! TLS of the MQTT listeners. As in 4.4, `wss` lacks some of the keys, and has their defaults.
+//! TLS settings of the MQTT listeners. As in EMQ X 4.4, `wss` lacks some of the keys, and uses their default values.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,7 +24,7 @@ settings! {
             ["listener.{ssl,quic}.$name.partial_chain": OneOf["true", "false", "two_cacerts_from_cacertfile", "cacert_from_cacertfile"]];
         /// Extended key usages that a client certificate must have, separated by commas: `clientAuth`, `serverAuth`, … or
         /// `OID:1.2.3`.
-        ext_key_usage: Vec<String> = key_usages, ["listener.{ssl,quic}.$name.verify_peer_ext_key_usage": Text = "undefined"];
+        ext_key_usage: Vec<String> = read_extended_key_usages, ["listener.{ssl,quic}.$name.verify_peer_ext_key_usage": Text = "undefined"];
         /// Revocation lists; `None`: revocation is not checked.
         revoked: Option<RevocationLists> = |it| revocation_lists(it, verify_peer), {
             /// Looks up client certificates in revocation lists (CRL). A client is refused if its issuer has no list.
@@ -38,7 +38,7 @@ settings! {
         };
         /// Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and
         /// `peer_cert_as_username` or `peer_cert_as_clientid`.
-        certificate_is_login: bool = |it| certificate_is_login(it, identity.filter(|_| verify_peer)),
+        certificate_is_login: bool = |it| read_certificate_is_login(it, identity.filter(|_| verify_peer)),
             ["listener.{ssl,wss,quic}.$name.certificate_is_login": Boolean = "false"];
         /// Versions of TLS, separated by commas: tlsv1.3, tlsv1.2, tlsv1.1, tlsv1. Without this line: the first two. If the list
         /// has a gap, the versions below it are off.
@@ -77,7 +77,7 @@ settings! {
         /// Allows clients to resume TLS sessions.
         reuse_sessions: bool = flag, ["listener.{ssl,wss,quic}.$name.reuse_sessions": Flag = "on"];
         /// OCSP stapling of the first certificate; `None`: off.
-        stapling: Option<Stapling> = stapling, {
+        stapling: Option<Stapling> = read_ocsp_stapling, {
             /// Staples the OCSP status of the server certificate to the handshake.
             "listener.{ssl,quic}.$name.enable_ocsp_stapling": Boolean = "false";
             /// URL of the OCSP responder.
@@ -91,7 +91,7 @@ settings! {
         };
         /// Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a
         /// warning for each kind once a day and names a client.
-        refuse_weak: bool = |it| it.is("deny"), ["node.weak_tls": OneOf["allow", "deny"] = "allow"];
+        refuse_weak: bool = |it| it.has_value("deny"), ["node.weak_tls": OneOf["allow", "deny"] = "allow"];
     }
 
     /// Settings of pre-shared keys.
@@ -120,9 +120,9 @@ settings! {
 
 impl ListenerTls {
     /// Returns the defaults, without a certificate.
-    pub(super) fn without_lines(reader: &Reader) -> ListenerTls {
-        // No key has a bare dot as a word. The new reader keeps its complaint about the missing certificate to itself.
-        ListenerTls::read(&Reader::of(reader.values).under(&["listener", "ssl", "."]), None)
+    pub(super) fn with_defaults(reader: &Reader) -> ListenerTls {
+        // No key matches the listener name ".", so defaults apply. A separate reader discards the missing-certificate error.
+        ListenerTls::read(&Reader::from_values(reader.values).with_scope(&["listener", "ssl", "."]), None)
     }
 }
 
@@ -150,7 +150,7 @@ pub struct Stapling {
     pub issuer: PathBuf,
     /// Interval between requests.
     pub every: Duration,
-    /// Maximum time for an answer.
+    /// Timeout for a response of the OCSP responder.
     pub limit: Duration,
 }
 
@@ -165,24 +165,25 @@ pub struct RevocationLists {
 
 /// Returns true if these are the cipher suites of the shipped files.
 pub fn are_shipped_ciphers(names: &[String]) -> bool {
-    Values::shipped().iter().any(|(key, text)| key.ends_with(".ciphers") && value::list(text) == names)
+    Values::shipped().iter().any(|(key, text)| key.ends_with(".ciphers") && value::split_list(text) == names)
 }
 
 pub(super) fn verify_peer(setting: &Setting) -> bool {
     if let Some(other) = setting.text().filter(|word| !["verify_peer", "verify_none"].contains(word)) {
-        setting.invalid(&format!("\"{other}\" is neither verify_peer nor verify_none"));
+        setting.report_invalid(&format!("\"{other}\" is neither verify_peer nor verify_none"));
     }
-    setting.is("verify_peer")
+    setting.has_value("verify_peer")
 }
 
 /// Reads words such as `clientAuth` or `OID:1.2.3` as object identifiers.
-fn key_usages(setting: &Setting) -> Vec<String> {
+fn read_extended_key_usages(setting: &Setting) -> Vec<String> {
     let mut usages = Vec::new();
     for word in list(setting).iter().filter(|word| *word != "undefined") {
         match object_identifier(word) {
             Some(usage) => usages.push(usage.to_owned()),
-            None => setting
-                .invalid(&format!("\"{word}\" is no usage such as clientAuth, or OID:1.3.6.1.5.5.7.3.2")),
+            None => setting.report_invalid(&format!(
+                "\"{word}\" is no usage such as clientAuth, or OID:1.3.6.1.5.5.7.3.2"
+            )),
         }
     }
     usages
@@ -211,12 +212,12 @@ fn revocation_lists([on, urls, file]: &[Setting; 3], verify_peer: bool) -> Optio
     if !verify_peer {
         let (listener, _) = on.key.rsplit_once('.')?;
         let why = "must be verify_peer where certificates are looked up in revocation lists";
-        on.reader.invalid(&format!("{listener}.verify"), why);
+        on.reader.report_invalid(&format!("{listener}.verify"), why);
     }
     Some(RevocationLists { file, urls })
 }
 
-fn certificate_is_login(setting: &Setting, verified_identity: Option<CertPart>) -> bool {
+fn read_certificate_is_login(setting: &Setting, verified_identity: Option<CertPart>) -> bool {
     let why = "needs verify = verify_peer, and peer_cert_as_username or peer_cert_as_clientid";
     setting.require(!flag(setting) || verified_identity.is_some(), why);
     flag(setting)
@@ -238,7 +239,7 @@ fn certificates([keyfile, certfile]: &[Setting; 2], psk: Option<&Psk>) -> Vec<(P
     chains.into_iter().zip(keys).collect()
 }
 
-fn stapling([on, url, issuer, every, limit]: &[Setting; 5]) -> Option<Stapling> {
+fn read_ocsp_stapling([on, url, issuer, every, limit]: &[Setting; 5]) -> Option<Stapling> {
     flag(on).then(|| {
         for needed in [url, issuer] {
             needed.require(needed.text().is_some(), "must be set where enable_ocsp_stapling is true");

@@ -1,5 +1,5 @@
-//! `etc/plugins/emqx_web_hook.conf`: events of clients and messages for a web server. The plugin checks URL, headers and rules, so that
-//! a mistake in them does not keep a node from starting.
+//! `etc/plugins/emqx_web_hook.conf`: sends events of clients and messages to a web server. The plugin checks the URL,
+//! headers and rules, so that a mistake in them does not keep a node from starting.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct WebHook(reader, plugins: &Switches) @ AtOnce {
         enabled: bool = plugins.is_on("emqx_web_hook");
-        url: Secret = |[url, older]| secret(chosen(url, older)), {
+        url: Secret = |[url, older]| secret(current_or_legacy(url, older)), {
             /// URL to which events are posted, with `http` or `https`.
             "web.hook.url": Text;
             /// Older name of `web.hook.url`.
@@ -49,17 +49,17 @@ settings! {
         /// Time for the web server to answer. A request without an answer is repeated.
         request_timeout: Duration = duration, ["web.hook.request_timeout": Duration = "5s"];
         /// Age at which a waiting event is given up.
-        request_ttl: Option<Duration> = |it| (!it.is("infinity")).then(|| duration(it)),
+        request_ttl: Option<Duration> = |it| (!it.has_value("infinity")).then(|| duration(it)),
             ["web.hook.request_ttl": DurationOr["infinity"] = "infinity"];
         /// With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.
-        is_at_least_once: bool = |it| it.is("at_least_once"),
+        is_at_least_once: bool = |it| it.has_value("at_least_once"),
             ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
         /// Place of the events that wait for the web server. With `disk` they outlive a restart of the node.
-        is_on_disk: bool = |it| it.is("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "memory"];
+        is_on_disk: bool = |it| it.has_value("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "memory"];
         /// Size of that buffer. A full buffer drops its oldest events, and counts them.
         buffer_bytes_max: u64 = buffer_bytes, ["web.hook.max_buffer_bytes": ByteSize = "256MB"];
         /// The keys of the rules, with their JSON texts.
-        rules: Vec<(String, String)> = |all| all.iter().flat_map(Setting::each).map(|(_, it)| (it.key.clone(), string(&it))).collect(), {
+        rules: Vec<(String, String)> = |all| all.iter().flat_map(Setting::instances).map(|(_, it)| (it.key.clone(), string(&it))).collect(), {
             /// Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.
             "web.hook.rule.client.connect.$name": Text;
             /// Posts the answer to a CONNECT, also a refusal: `{"action": "on_client_connack"}`.
@@ -88,7 +88,7 @@ settings! {
     }
 }
 
-/// The form of a payload in JSON.
+/// The encoding of a message payload in the JSON body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PayloadEncoding {
     Plain,
@@ -96,19 +96,21 @@ pub enum PayloadEncoding {
     Base64,
 }
 
-/// The shipped file has a line for the present name, which must not hide a variable with the older one.
-fn chosen<'a>(present: &'a Setting<'a>, older: &'a Setting<'a>) -> &'a Setting<'a> {
+/// Chooses between a setting's current and legacy key. A shipped value of the current key must not hide the legacy key.
+fn current_or_legacy<'a>(present: &'a Setting<'a>, older: &'a Setting<'a>) -> &'a Setting<'a> {
     let is_own = present.written.is_some() && !present.reader.values.is_as_shipped(&present.key);
     if is_own { present } else { older.or(present) }
 }
 
 fn encoding([present, older]: &[Setting; 2]) -> PayloadEncoding {
-    choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(chosen(present, older))
+    choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(current_or_legacy(
+        present, older,
+    ))
 }
 
 fn headers(names: &Setting) -> Vec<(String, Secret)> {
     names
-        .each()
+        .instances()
         .iter()
         .map(|(name, value)| (name.to_ascii_lowercase().replacen('_', "-", 1), secret(value)))
         .collect()

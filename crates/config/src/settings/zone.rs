@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use super::sources::{known_sources, source_name, source_words};
+use super::sources::{known_sources, source_name, split_source_list};
 use crate::reader::{
     Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string,
 };
 use crate::table::{Row, rows, settings};
-use crate::value::{self, Rate, between, not_negative};
+use crate::value::{self, Rate, check_between, check_not_negative};
 use crate::values::Values;
 
 settings! {
@@ -28,9 +28,9 @@ settings! {
         bypass_auth_plugins: bool = flag, ["zone.$name.bypass_auth_plugins": Boolean = "false" @ NewConnections];
         /// The only systems that are asked whether a client of this zone may connect, in this order, with the names of
         /// `auth_order`. Without a name all are asked.
-        auth_sources: Vec<String> = parsed(sources), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
+        auth_sources: Vec<String> = read_with_parser(parse_auth_sources), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
         /// The same for authorization (ACL), with the names of `acl_order`.
-        acl_sources: Vec<String> = parsed(sources), ["zone.$name.acl_sources": Text = "none"];
+        acl_sources: Vec<String> = read_with_parser(parse_auth_sources), ["zone.$name.acl_sources": Text = "none"];
         /// Uses the user name as client id.
         use_username_as_clientid: bool = flag, ["zone.$name.use_username_as_clientid": Boolean = "false" @ NewConnections];
         /// Maximum time until a new connection has sent its CONNECT.
@@ -38,23 +38,23 @@ settings! {
         /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
         server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer @ NewConnections];
         /// A connection is closed after 2 × this factor × its keep-alive without a packet.
-        keepalive_backoff: f64 = parsed(keepalive_backoff), ["zone.$name.keepalive_backoff": Float = "0.75"];
+        keepalive_backoff: f64 = read_with_parser(keepalive_backoff), ["zone.$name.keepalive_backoff": Float = "0.75"];
         /// Maximum number of subscriptions of a client; 0 is no limit.
         max_subscriptions: Option<usize> = nonzero(number), ["zone.$name.max_subscriptions": Integer = "0"];
         /// Delivers a message with the higher QoS of message and subscription.
         upgrade_qos: bool = flag, ["zone.$name.upgrade_qos": Flag = "off" @ UnlessReplicated];
         /// Maximum number of unacknowledged QoS 1 and 2 messages to a client; 0 is no limit. A higher number is faster over
         /// networks with a long delay; with a lower one less is repeated after a reconnect.
-        max_inflight: Option<u16> = nonzero(packet_ids), ["zone.$name.max_inflight": Integer = "0" @ UnlessReplicated];
+        max_inflight: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_inflight": Integer = "0" @ UnlessReplicated];
         /// Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.
-        max_awaiting_rel: Option<u16> = nonzero(packet_ids), ["zone.$name.max_awaiting_rel": Integer = "0" @ NewConnections];
+        max_awaiting_rel: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_awaiting_rel": Integer = "0" @ NewConnections];
         /// Time after which a QoS 2 message no longer waits for its PUBREL.
-        await_rel_timeout: Option<Duration> = nonzero(seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
+        await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
         /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect.
-        retry_interval: Duration = seconds, ["zone.$name.retry_interval": Seconds = "30s"];
+        retry_interval: Duration = read_whole_seconds, ["zone.$name.retry_interval": Seconds = "30s"];
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
         /// holds for absent clients.
-        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
+        session_expiry_interval: Duration = read_whole_seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.
@@ -62,11 +62,11 @@ settings! {
         /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
         max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
-        mqueue_overflow: Overflow = choice([Overflow::DropOldest, Overflow::Refuse]),
+        mqueue_overflow: OverflowPolicy = choice([OverflowPolicy::DropOldest, OverflowPolicy::Refuse]),
             ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest" @ UnlessReplicated];
         /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
         /// first.
-        mqueue_priorities: Vec<(String, u8)> = parsed(priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
+        mqueue_priorities: Vec<(String, u8)> = read_with_parser(parse_topic_priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
         /// Position of topics without a priority: before or after all others.
         mqueue_default_priority: DefaultPriority = choice([DefaultPriority::Highest, DefaultPriority::Lowest]),
             ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest" @ UnlessReplicated];
@@ -74,7 +74,7 @@ settings! {
         mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true" @ UnlessReplicated];
         /// `MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for
         /// it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.
-        force_shutdown_policy: QueueLimit = parsed(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
+        force_shutdown_policy: QueueLimit = read_with_parser(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
         /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.
         mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text @ NewConnections];
         /// Maximum number of messages that a client may publish in a time, such as `10,1m`.
@@ -94,7 +94,7 @@ settings! {
             ["zone.$name.conn_congestion.min_alarm_sustain_duration": Duration = "1m"];
         /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
         /// its client id has a password.
-        allow_anonymous: Anonymous = choice([Anonymous::Allow, Anonymous::Deny, Anonymous::QuickDeny]),
+        allow_anonymous: AnonymousPolicy = choice([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny]),
             ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false" @ NewConnections];
         /// Answer to a publish or subscribe that no access rule matches.
         acl_nomatch: Verdict = choice([Verdict::Allow, Verdict::Deny]),
@@ -107,16 +107,16 @@ settings! {
         max_packet_size: Option<u32> = packet_size, ["zone.$name.max_packet_size": ByteSize else "mqtt.max_packet_size" = "1MB" @ UnlessAnnounced];
         /// Maximum length of a client id, in characters.
         max_clientid_len: usize = number,
-            ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" @ NewConnections where between::<1, 65_535>];
+            ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" @ NewConnections where check_between::<1, 65_535>];
         /// Maximum number of levels in a topic or filter; 0 is no limit.
         max_topic_levels: Option<u16> = topic_levels,
-            ["zone.$name.max_topic_levels": Integer else "mqtt.max_topic_levels" = "128" where not_negative];
+            ["zone.$name.max_topic_levels": Integer else "mqtt.max_topic_levels" = "128" where check_not_negative];
         /// Highest QoS with which a client may publish.
-        max_qos_allowed: u8 = parsed(qos),
-            ["zone.$name.max_qos_allowed": Integer else "mqtt.max_qos_allowed" = "2" @ UnlessAnnounced where between::<0, 2>];
+        max_qos_allowed: u8 = read_with_parser(parse_qos),
+            ["zone.$name.max_qos_allowed": Integer else "mqtt.max_qos_allowed" = "2" @ UnlessAnnounced where check_between::<0, 2>];
         /// Largest topic alias that a client may use; 0 forbids topic aliases.
         max_topic_alias: u16 = number,
-            ["zone.$name.max_topic_alias": Integer else "mqtt.max_topic_alias" = "65535" @ NewConnections where between::<0, 65_535>];
+            ["zone.$name.max_topic_alias": Integer else "mqtt.max_topic_alias" = "65535" @ NewConnections where check_between::<0, 65_535>];
         /// Allows clients to publish retained messages.
         retain_available: bool = flag, ["zone.$name.retain_available": Boolean else "mqtt.retain_available" = "true" @ UnlessAnnounced];
         /// Allows subscriptions with wildcards.
@@ -131,7 +131,7 @@ settings! {
         /// Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries
         /// again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on
         /// alone.
-        session_quorum_wait: Option<Duration> = |it| (!it.is("auto")).then(|| duration(it)),
+        session_quorum_wait: Option<Duration> = |it| (!it.has_value("auto")).then(|| duration(it)),
             ["zone.$name.session_quorum_wait": DurationOr["auto"] else "mqtt.session_quorum_wait" = "auto"];
         /// Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.
         exclusive_subscription: bool = flag,
@@ -153,26 +153,27 @@ pub(crate) fn rows() -> Vec<Row> {
 /// Zones by name.
 pub type Zones = BTreeMap<String, Arc<Zone>>;
 
-/// Reads the zones that a `zone.` key or a listener names, and the zone `""` of listeners without a zone.
-pub(super) fn zones<'a>(reader: &Reader, of_listeners: impl Iterator<Item = &'a str>) -> Zones {
+/// Reads each zone that a `zone.` key or a listener refers to, and the zone `""` for listeners without a zone.
+pub(super) fn read_zones<'a>(reader: &Reader, of_listeners: impl Iterator<Item = &'a str>) -> Zones {
     let mut names: BTreeSet<String> = of_listeners.chain([""]).map(str::to_owned).collect();
-    names.extend(reader.values.words_under("zone").iter().map(|word| word.replace("\\.", ".")));
-    names.into_iter().map(|name| (name.clone(), Arc::new(Zone::named(reader, &name)))).collect()
+    names.extend(reader.values.names_under_prefix("zone").iter().map(|word| word.replace("\\.", ".")));
+    names.into_iter().map(|name| (name.clone(), Arc::new(Zone::read_by_name(reader, &name)))).collect()
 }
 
 impl Zone {
-    pub(super) fn named(reader: &Reader, name: &str) -> Zone {
-        // The zone without a name has no lines of its own, and no key has a bare dot as a word.
+    pub(super) fn read_by_name(reader: &Reader, name: &str) -> Zone {
+        // The unnamed zone has no settings of its own, so it is read under the name ".", which matches no key.
         let word = if name.is_empty() { ".".to_owned() } else { name.replace('.', "\\.") };
-        Zone::read(&reader.under(&["zone", &word]), name)
+        Zone::read(&reader.with_scope(&["zone", &word]), name)
     }
 
-    /// Returns this zone for a connection that has begun under `before`. The fields that stay follow the marks of the rows.
-    pub fn for_connection(&self, before: &Zone, fixed: FixedValues) -> Zone {
+    /// Returns this zone for a connection that began under `before`. Fields keep their old value as their `Applies` mark
+    /// says.
+    pub fn for_connection(&self, before: &Zone, fixed: FixedSettingReasons) -> Zone {
         let announced = if fixed.are_announced { before } else { self };
         let replicated = if fixed.are_replicated { before } else { self };
         Zone {
-            // A login in progress has a position in this list.
+            // An authentication in progress holds an index into this list.
             auth_sources: before.auth_sources.clone(),
             server_keepalive: before.server_keepalive,
             max_awaiting_rel: before.max_awaiting_rel,
@@ -207,7 +208,7 @@ impl Zone {
     }
 }
 
-/// Settings that have their default in the files of EMQ X 4.4.19, and another value in those of FlockMQ.
+/// Settings whose shipped value in FlockMQ differs from the default value that EMQ X 4.4.19 uses.
 const CHANGED_SINCE_4_4: [&str; 3] =
     ["mqtt.session_durability", "zone.external.max_mqueue_len", "zone.external.max_mqueue_bytes"];
 
@@ -217,33 +218,33 @@ impl Default for Zone {
         static EXTERNAL: LazyLock<Zone> = LazyLock::new(|| {
             let mut values = Values::shipped().clone();
             values.entries.retain(|key, _| !CHANGED_SINCE_4_4.contains(&key.as_str()));
-            Zone::named(&Reader::of(&values), "external")
+            Zone::read_by_name(&Reader::from_values(&values), "external")
         });
         EXTERNAL.clone()
     }
 }
 
-/// The reasons for which some values of a connection cannot change.
+/// The reasons why some zone settings cannot change for an open connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct FixedValues {
-    /// An MQTT 5.0 CONNACK has told them to the client.
+pub struct FixedSettingReasons {
+    /// An MQTT 5.0 CONNACK has announced the values to the client.
     pub are_announced: bool,
-    /// They are in the Raft log, with the session.
+    /// The values are stored with the session in the Raft log.
     pub are_replicated: bool,
 }
 
 /// Treatment of clients that no authentication method knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Anonymous {
-    /// They are accepted.
+pub enum AnonymousPolicy {
+    /// Anonymous clients are accepted.
     Allow,
-    /// They are refused.
+    /// Anonymous clients are refused.
     Deny,
-    /// They are refused, and so are all clients without a user name, before an authentication method is asked.
+    /// Like `Deny`, and clients without a user name are refused before any authentication method is asked.
     QuickDeny,
 }
 
-/// Answer of the access rules.
+/// Result of an ACL check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Allow,
@@ -255,15 +256,15 @@ pub enum Verdict {
 pub enum SessionDurability {
     /// In memory only.
     Memory,
-    /// On the disk of their node too.
+    /// In memory and on the disk of the session's node.
     Local,
     /// On a quorum of the disks of the cluster.
     Quorum,
 }
 
-/// Reaction of a full queue to a further message.
+/// Behaviour of a full message queue when another message arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Overflow {
+pub enum OverflowPolicy {
     /// The oldest message is dropped.
     DropOldest,
     /// The publisher is refused.
@@ -279,16 +280,16 @@ pub enum DenyAction {
     Disconnect,
 }
 
-/// Position of topics without a priority in the queue.
+/// The queue priority of topics that have no configured priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefaultPriority {
-    /// Before all others.
+    /// Higher than all configured priorities.
     Highest,
-    /// After all others.
+    /// Lower than all configured priorities.
     Lowest,
 }
 
-/// Limits of the messages that wait for a client. Beyond one of them the client loses its connection and session.
+/// Limits on the messages queued for a client. If a limit is exceeded, the client loses its connection and session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueLimit {
     /// Maximum number of messages.
@@ -297,31 +298,31 @@ pub struct QueueLimit {
     pub bytes: Option<usize>,
 }
 
-fn seconds(setting: &Setting) -> Duration {
+fn read_whole_seconds(setting: &Setting) -> Duration {
     Duration::from_secs(duration(setting).as_millis().div_ceil(1000) as u64)
 }
 
-/// A number of packet identifiers, of which MQTT has 65,535.
-fn packet_ids(setting: &Setting) -> u16 {
+/// Reads a count of packet identifiers, capped at the 65,535 that MQTT has.
+fn read_packet_id_count(setting: &Setting) -> u16 {
     number::<u32>(setting).try_into().unwrap_or(u16::MAX)
 }
 
-/// No topic has more levels than fit into 16 bits, so a higher limit is none.
+/// Reads the maximum number of topic levels. A value above 65,535 means no limit, as no topic has that many levels.
 fn topic_levels(setting: &Setting) -> Option<u16> {
     nonzero(number::<usize>)(setting)?.try_into().ok()
 }
 
-/// The length field of MQTT ends at 256 MB, so a higher limit is none.
+/// Reads the maximum packet size. 256 MB or more means no limit, as the MQTT length field cannot exceed that.
 fn packet_size(setting: &Setting) -> Option<u32> {
     u32::try_from(bytes(setting)).ok().filter(|bytes| (1..256 << 20).contains(bytes))
 }
 
-/// Converts a setting with a parser of its text.
-fn parsed<T: Default>(parse: fn(&str) -> Result<T, String>) -> impl Fn(&Setting) -> T {
+/// Turns a text parser into a function that reads a setting.
+fn read_with_parser<T: Default>(parse: fn(&str) -> Result<T, String>) -> impl Fn(&Setting) -> T {
     move |setting| setting.parse(parse).unwrap_or_default()
 }
 
-fn qos(text: &str) -> Result<u8, String> {
+fn parse_qos(text: &str) -> Result<u8, String> {
     let qos = value::number(text)?;
     if qos <= 2 { Ok(qos) } else { Err("must be 0 to 2".to_owned()) }
 }
@@ -331,24 +332,24 @@ fn keepalive_backoff(text: &str) -> Result<f64, String> {
     if factor > 0.5 { Ok(factor) } else { Err("must be greater than 0.5".to_owned()) }
 }
 
-fn sources(text: &str) -> Result<Vec<String>, String> {
+fn parse_auth_sources(text: &str) -> Result<Vec<String>, String> {
     let name = |word: &str| {
         source_name(word)
             .map(str::to_owned)
             .ok_or_else(|| format!("it names {word:?}: known are {}", known_sources().join(", ")))
     };
-    source_words(text).map(name).collect()
+    split_source_list(text).map(name).collect()
 }
 
 /// Parses `topic/1=10,topic/2=8`, or `none`.
-fn priorities(text: &str) -> Result<Vec<(String, u8)>, String> {
+fn parse_topic_priorities(text: &str) -> Result<Vec<(String, u8)>, String> {
     if text == "none" {
         return Ok(Vec::new());
     }
     // Blanks are allowed around `=` and between pairs.
     let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
     let (mut priorities, mut invalid) = (Vec::new(), Vec::new());
-    for pair in value::list(&text) {
+    for pair in value::split_list(&text) {
         match pair.rsplit_once('=').map(|(topic, priority)| (topic, priority.parse())) {
             Some((topic, Ok(priority))) => priorities.push((topic.to_owned(), priority)),
             _ => invalid.push(format!("\"{pair}\"")),
@@ -390,14 +391,14 @@ mod tests {
     #[test]
     fn a_connection_takes_a_new_value_as_its_row_says() {
         let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse highest local";
-        let before = Zone::named(&Reader::of(&Values::default()), "z");
+        let before = Zone::read_by_name(&Reader::from_values(&Values::default()), "z");
         for row in Zone::rows() {
             let with = |text: &str| {
                 let mut values = Values::default();
                 values
                     .entries
                     .insert(row.key.replace("$name", "z"), (text.into(), Origin::Variable(String::new())));
-                Zone::named(&Reader::of(&values), "z")
+                Zone::read_by_name(&Reader::from_values(&values), "z")
             };
             for (are_announced, are_replicated) in [(true, false), (false, true)] {
                 let is_taken = match row.applies {
@@ -409,7 +410,8 @@ mod tests {
                     Applies::NewConnections => continue,
                 };
                 let after = texts.split(' ').map(with).find(|zone| *zone != before).expect(row.key);
-                let zone = after.for_connection(&before, FixedValues { are_announced, are_replicated });
+                let zone =
+                    after.for_connection(&before, FixedSettingReasons { are_announced, are_replicated });
                 assert_eq!(&zone, if is_taken { &after } else { &before }, "{}", row.key);
             }
         }
@@ -423,7 +425,7 @@ mod tests {
             ("external", Some(32), Some(100))
         );
         assert_eq!((zone.max_packet_size, zone.max_topic_levels), (Some(1 << 20), Some(128)));
-        assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (Anonymous::Allow, Verdict::Allow));
+        assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (AnonymousPolicy::Allow, Verdict::Allow));
         assert!(zone.enable_acl && zone.enable_ban && !zone.ignore_loop_deliver);
         assert_eq!(zone.max_subscriptions, None);
     }

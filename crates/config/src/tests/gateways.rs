@@ -1,7 +1,7 @@
 //! The listeners, zones and faults of the gateways.
 
 use super::Installation;
-use crate::Anonymous;
+use crate::AnonymousPolicy;
 use crate::gateways::{Gateway, Sn};
 
 /// Loads one plugin with these lines, which are separated by semicolons.
@@ -57,9 +57,9 @@ fn an_invalid_value_is_a_fault_of_its_gateway_only() {
 fn the_acl_applies_without_a_zone_and_no_zone_admits_unknown_stomp_users() {
     let zone = |plugin, line| gateway(plugin, line).listeners.remove(0).zone;
     let coap = zone("emqx_coap", "coap.bind.udp.1 = 7");
-    assert!(coap.enable_acl && coap.enable_ban && coap.allow_anonymous == Anonymous::Allow);
+    assert!(coap.enable_acl && coap.enable_ban && coap.allow_anonymous == AnonymousPolicy::Allow);
     let stomp = zone("emqx_stomp", "stomp.zone = external");
-    assert!(stomp.allow_anonymous == Anonymous::Deny && !stomp.bypass_auth_plugins);
+    assert!(stomp.allow_anonymous == AnonymousPolicy::Deny && !stomp.bypass_auth_plugins);
     assert_eq!(zone("emqx_sn", "").name, "external");
 }
 

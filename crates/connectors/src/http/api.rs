@@ -4,28 +4,28 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use config::BackEndTls;
-use config::value::without_login;
+use config::value::split_credentials;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue};
 use hyper::{HeaderMap, Request, Uri};
-use net::http::Pause;
+use net::http::RetryAfterPause;
 use url::{Position, Url, form_urlencoded};
 
 use super::Client;
 use crate::server::TimeLimits;
 
-/// Characters of an answer that an error quotes.
+/// Maximum number of characters of a response that an error message quotes.
 const QUOTE_MAX: usize = 300;
-/// A shorter secret would match parts of words, and their context would reveal it.
+/// Shorter secrets are not masked: they would match parts of words, and the surrounding letters would reveal them.
 const SECRET_BYTES_MIN: usize = 4;
 
 /// The connections to one server, and the headers of all its requests.
-pub struct Api {
+pub struct ApiClient {
     client: Client,
-    /// With the port, unless that is the default.
+    /// The host name, with the port unless that is the default port.
     host: String,
-    /// Without a slash at its end.
+    /// The base path of the URL, without a trailing slash.
     path: String,
     headers: HeaderMap,
     secrets: Vec<String>,
@@ -36,13 +36,13 @@ pub struct Reply {
     pub body: String,
 }
 
-impl Api {
-    /// Prepares up to `size` connections. A login in the URL is sent by basic authentication. `limit` is the time for a request with its
-    /// connection.
+impl ApiClient {
+    /// Prepares up to `size` connections. Credentials in the URL are sent by basic authentication. `limit` is the timeout of
+    /// a request, including the connect.
     ///
     /// # Errors
     /// A URL or a certificate file that cannot be used. The text does not quote the URL.
-    pub fn new(url: &str, tls: &BackEndTls, size: usize, limit: Duration) -> Result<Api, String> {
+    pub fn new(url: &str, tls: &BackEndTls, size: usize, limit: Duration) -> Result<ApiClient, String> {
         let url = Url::parse(url).map_err(|why| format!("the URL is not valid: {why}"))?;
         if !matches!(url.scheme(), "http" | "https") || url.query().is_some() || url.fragment().is_some() {
             return Err("the URL must begin with http:// or https://, and have no ? or #".into());
@@ -57,36 +57,36 @@ impl Api {
             return Err("the URL has no valid host".into());
         };
         let client = Client::new(&origin, tls, TimeLimits { connect: limit, answer: limit }, size)?;
-        let api = Api {
-            client: Client { needs_every_body: true, pause: Some(Pause::default()), ..client },
+        let api = ApiClient {
+            client: Client { needs_every_body: true, pause: Some(RetryAfterPause::default()), ..client },
             host,
             path: url.path().trim_end_matches('/').to_owned(),
             headers: HeaderMap::from_iter([(HOST, header)]),
             secrets: Vec::new(),
         };
-        match without_login(&url[..Position::AfterPort]).1 {
-            Some((name, password)) => api.with_login(&name, &password),
+        match split_credentials(&url[..Position::AfterPort]).1 {
+            Some((name, password)) => api.with_basic_auth(&name, &password),
             None => Ok(api),
         }
     }
 
     /// Adds basic authentication, unless both texts are empty.
-    pub fn with_login(self, name: &str, password: &str) -> Result<Api, String> {
+    pub fn with_basic_auth(self, name: &str, password: &str) -> Result<ApiClient, String> {
         if name.is_empty() && password.is_empty() {
             return Ok(self);
         }
-        self.hiding(password)
+        self.with_masked_secret(password)
             .with_authorization("Basic", &BASE64_STANDARD.encode(format!("{name}:{password}")))
     }
 
-    pub fn with_authorization(mut self, scheme: &str, token: &str) -> Result<Api, String> {
+    pub fn with_authorization(mut self, scheme: &str, token: &str) -> Result<ApiClient, String> {
         let value = HeaderValue::try_from(format!("{scheme} {token}"));
         self.headers.insert("authorization", value.map_err(|_| "the token has a control character")?);
-        Ok(self.hiding(token))
+        Ok(self.with_masked_secret(token))
     }
 
-    /// Keeps a secret out of [`Api::explain`]. A proxy may echo the request in its error page.
-    pub fn hiding(mut self, secret: &str) -> Api {
+    /// Masks a secret in the output of [`ApiClient::describe_error`], as a proxy may echo the request in its error page.
+    pub fn with_masked_secret(mut self, secret: &str) -> ApiClient {
         if secret.len() >= SECRET_BYTES_MIN {
             self.secrets
                 .extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
@@ -117,7 +117,7 @@ impl Api {
     }
 
     /// Returns the cause for an error that the server has reported: one short line without secrets.
-    pub fn explain(&self, status: u16, message: &str) -> String {
+    pub fn describe_error(&self, status: u16, message: &str) -> String {
         let message = self
             .secrets
             .iter()
@@ -129,7 +129,7 @@ impl Api {
 }
 
 /// Encodes the query of a URL.
-pub fn query(pairs: &[(&str, &str)]) -> String {
+pub fn encode_query(pairs: &[(&str, &str)]) -> String {
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
@@ -137,16 +137,16 @@ pub fn query(pairs: &[(&str, &str)]) -> String {
 mod tests {
     use super::*;
 
-    fn api(url: &str) -> Result<Api, String> {
-        Api::new(url, &BackEndTls::default(), 1, Duration::from_secs(1))
+    fn api(url: &str) -> Result<ApiClient, String> {
+        ApiClient::new(url, &BackEndTls::default(), 1, Duration::from_secs(1))
     }
 
     #[test]
     fn an_error_is_one_short_line_without_secrets() {
         let api = api("http://joe:s3cr%2Ft@db:1/").unwrap();
         let echo = format!("s3cr/t\n?p=s3cr%2Ft {}", api.headers["authorization"].to_str().unwrap());
-        assert_eq!(api.explain(502, &echo), "db:1 answers 502: ****** ?p=****** Basic ******");
-        assert!(api.explain(500, &"x".repeat(9_000)).len() < 2 * QUOTE_MAX);
+        assert_eq!(api.describe_error(502, &echo), "db:1 answers 502: ****** ?p=****** Basic ******");
+        assert!(api.describe_error(500, &"x".repeat(9_000)).len() < 2 * QUOTE_MAX);
     }
 
     #[test]

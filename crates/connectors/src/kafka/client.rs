@@ -1,4 +1,4 @@
-//! One producer of the library, with its thread and its delivery reports.
+//! One librdkafka producer, with its thread and its delivery reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use rdkafka::{ClientConfig, ClientContext};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::cluster::explain_setup;
-use super::log::Log;
-use super::partitioner::Cursor;
+use super::cluster::describe_setup_error;
+use super::log::ClientLog;
+use super::partitioner::KeylessPartitioner;
 
-/// The thread ends so long after the last use of its client. Reports wake it at once.
+/// Poll timeout: the thread ends within this time after its client's last use. Delivery reports wake it immediately.
 const POLL_TIME: Duration = Duration::from_millis(500);
-/// The wait for the first answer doubles from this time. Between the waits the thread reads the errors.
+/// First timeout of a metadata request; it doubles with each try. Between the tries the thread polls for errors.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 
 /// A message for Kafka. `H` yields the names and values of its headers.
-pub struct Outgoing<'a, H> {
+pub struct OutgoingMessage<'a, H> {
     pub topic: &'a str,
     pub key: Option<&'a [u8]>,
     pub value: &'a [u8],
@@ -34,28 +34,28 @@ pub struct Outgoing<'a, H> {
 }
 
 #[derive(Clone)]
-pub(super) struct Client(Arc<BaseProducer<Callbacks, Cursor>>);
+pub(super) struct Client(Arc<BaseProducer<Callbacks, KeylessPartitioner>>);
 
 struct Callbacks {
-    log: Log,
-    cursor: Option<Cursor>,
-    batches: Mutex<Batches>,
-    start: watch::Sender<Start>,
+    log: ClientLog,
+    cursor: Option<KeylessPartitioner>,
+    batches: Mutex<InflightBatches>,
+    start: watch::Sender<FirstContact>,
     is_retired: AtomicBool,
 }
 
-/// The first contact with the cluster. After it the library reconnects by itself, and repeats without making duplicates.
+/// The state of the first contact with the cluster. After that, librdkafka reconnects and retries without duplicates.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum FirstContact {
     Waiting,
     Unreachable,
-    /// With the first error of a topic.
+    /// A broker has answered. Contains the first error that it reported for a topic, if any.
     Answered(Result<(), String>),
 }
 
-/// The batches in flight, by the number of their first message. A report names its message by that count.
+/// The batches in flight, keyed by the sequence number of their first message. Delivery reports carry these numbers.
 #[derive(Default)]
-struct Batches {
+struct InflightBatches {
     next_number: usize,
     open: BTreeMap<usize, Batch>,
 }
@@ -67,27 +67,27 @@ struct Batch {
 }
 
 impl Client {
-    /// The client begins by asking for the leaders of some topics.
+    /// Creates the client and its thread, which first requests the partition leaders of `topics`.
     pub async fn new(
         config: ClientConfig,
-        log: Log,
-        cursor: Option<Cursor>,
+        log: ClientLog,
+        cursor: Option<KeylessPartitioner>,
         topics: Vec<String>,
     ) -> Result<Client, String> {
         let callbacks = Callbacks {
             log,
             cursor,
             batches: Mutex::default(),
-            start: watch::Sender::new(Start::Waiting),
+            start: watch::Sender::new(FirstContact::Waiting),
             is_retired: AtomicBool::new(false),
         };
         let (sender, started) = oneshot::channel();
         let run = move || {
             let created =
-                config.create_with_context(callbacks).map(Arc::new).map(Client).map_err(explain_setup);
+                config.create_with_context(callbacks).map(Arc::new).map(Client).map_err(describe_setup_error);
             let _ = sender.send(created.clone());
             let Ok(client) = created else { return };
-            client.look_up(&topics);
+            client.fetch_topic_metadata(&topics);
             // This thread holds the last reference, so the blocking drop happens here.
             while client.has_users() {
                 client.0.poll(POLL_TIME);
@@ -104,8 +104,8 @@ impl Client {
         Arc::strong_count(&self.0) > 1
     }
 
-    /// Blocks until a broker has described the topics, or the client is given up.
-    fn look_up(&self, mut topics: &[String]) {
+    /// Blocks until a broker has returned the metadata of the topics, or the client is no longer used.
+    fn fetch_topic_metadata(&self, mut topics: &[String]) {
         let (callbacks, mut wait, mut found) = (self.0.context(), FIRST_WAIT, Ok(()));
         while let [name, rest @ ..] = topics {
             if !self.has_users() || !self.is_usable() {
@@ -124,52 +124,53 @@ impl Client {
             }
             topics = rest;
         }
-        callbacks.start.send_replace(Start::Answered(found));
+        callbacks.start.send_replace(FirstContact::Answered(found));
     }
 
-    /// Waits for the first contact.
-    pub async fn started(&self, limit: Duration) -> Start {
+    /// Waits up to `limit` for the first contact with the cluster, and returns its state.
+    pub async fn await_first_contact(&self, limit: Duration) -> FirstContact {
         let mut start = self.0.context().start.subscribe();
-        let _ = timeout(limit, start.wait_for(|start| *start != Start::Waiting)).await;
+        let _ = timeout(limit, start.wait_for(|start| *start != FirstContact::Waiting)).await;
         start.borrow().clone()
     }
 
     /// Returns a code for each message: `MessageTimedOut` if it has no report, and `PurgeQueue` if it was not sent.
-    pub async fn send<'a, H>(&self, messages: &[Outgoing<'a, H>], limit: Duration) -> Vec<Code>
+    pub async fn send<'a, H>(&self, messages: &[OutgoingMessage<'a, H>], limit: Duration) -> Vec<Code>
     where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
-        if !matches!(self.started(limit).await, Start::Answered(_)) {
+        if !matches!(self.await_first_contact(limit).await, FirstContact::Answered(_)) {
             return vec![Code::PurgeQueue; messages.len()];
         }
         let callbacks = self.0.context();
         let (first, mut done) = callbacks.batches.lock().begin(messages.len());
-        callbacks.cursor.iter().for_each(Cursor::begin_batch);
+        callbacks.cursor.iter().for_each(KeylessPartitioner::begin_batch);
         let mut has_failed = false;
         for (number, message) in (first..).zip(messages) {
             let queued = if has_failed { Err(Code::PurgeQueue) } else { self.enqueue(number, message) };
             if let Err(code) = queued {
-                // Later messages must not pass one that will be repeated.
+                // Later messages must not overtake a message that will be retried.
                 has_failed |= code != Code::BadMessage;
-                callbacks.batches.lock().report(number, code);
+                callbacks.batches.lock().record_delivery(number, code);
             }
         }
         if let Ok(Ok(codes)) = timeout(limit, &mut done).await {
             if codes.iter().all(|code| *code == Code::NoError) {
                 *callbacks.log.failure.lock() = None;
-                callbacks.cursor.iter().for_each(Cursor::forget_assumed_leaders);
+                callbacks.cursor.iter().for_each(KeylessPartitioner::forget_assumed_leaders);
             }
             return codes;
         }
         callbacks.batches.lock().end(first);
-        // The messages are repeated by another client, so this one must not send them later.
+        // Another client will retry the messages, so this client must not send them later.
         self.retire();
         self.0.purge(PurgeConfig::default().queue().inflight().non_blocking());
         done.await.expect("the end of a batch sends its codes")
     }
 
-    /// A message above the limit of this client is a `BadMessage`, which tells it from a batch above the limit of the broker.
-    fn enqueue<'a, H>(&self, number: usize, message: &Outgoing<'a, H>) -> Result<(), Code>
+    /// Queues a message. One above this client's size limit gives `BadMessage`, to tell it from a batch too large for the
+    /// broker.
+    fn enqueue<'a, H>(&self, number: usize, message: &OutgoingMessage<'a, H>) -> Result<(), Code>
     where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
@@ -185,20 +186,21 @@ impl Client {
             headers: message.headers.clone().fold(None, add),
             delivery_opaque: number,
         };
-        self.0.send(record).map_err(|(error, _)| match code_of(&error) {
+        self.0.send(record).map_err(|(error, _)| match error_code(&error) {
             Code::MessageSizeTooLarge => Code::BadMessage,
             code => code,
         })
     }
 
-    /// Later batches get a new client. The batches in flight go on.
+    /// Marks the client as unusable, so that later batches get a new client. The batches in flight continue.
     pub fn retire(&self) {
         self.0.context().is_retired.store(true, Ordering::Relaxed);
     }
 
     pub fn is_usable(&self) -> bool {
         let callbacks = self.0.context();
-        !callbacks.is_retired.load(Ordering::Relaxed) && *callbacks.start.borrow() != Start::Unreachable
+        !callbacks.is_retired.load(Ordering::Relaxed)
+            && *callbacks.start.borrow() != FirstContact::Unreachable
     }
 
     /// True if a connection has ended without an answer since the last delivery. Errors that a broker has answered do not count.
@@ -207,7 +209,7 @@ impl Client {
     }
 
     /// True if each partition of a topic has all its replicas, and a leader that answers this client. It blocks.
-    pub fn reaches_all_of(&self, topic: &str, limit: Duration) -> bool {
+    pub fn is_topic_fully_available(&self, topic: &str, limit: Duration) -> bool {
         let client = self.0.client();
         let Ok(metadata) = client.fetch_metadata(Some(topic), limit) else { return false };
         let mut partitions = metadata.topics().iter().flat_map(|topic| topic.partitions()).peekable();
@@ -220,8 +222,8 @@ impl Client {
             })
     }
 
-    /// Returns the cause for a request without an answer.
-    pub fn explain_silence(&self) -> String {
+    /// Returns an error text that explains why a request got no answer.
+    pub fn explain_missing_answer(&self) -> String {
         match (self.0.client().fatal_error(), &*self.0.context().log.failure.lock()) {
             (Some((_, why)), _) if why.contains("gap-less") => {
                 format!("the Kafka producer starts anew after a failed request, which a quota may have delayed: {why}")
@@ -229,13 +231,13 @@ impl Client {
             (Some((_, why)), _) => format!("the Kafka producer starts anew: {why}"),
             (None, Some(why)) if why.contains("SASL authentication error") => format!("Kafka refuses the login: {why}"),
             (None, Some(why)) => format!("Kafka cannot be reached: {why}"),
-            (None, None) if *self.0.context().start.borrow() == Start::Waiting => "no Kafka broker answers".into(),
+            (None, None) if *self.0.context().start.borrow() == FirstContact::Waiting => "no Kafka broker answers".into(),
             (None, None) => "Kafka gave no confirmation in time: a broker may hang, a quota may throttle this client, or a partition may lack its leader or replicas".into(),
         }
     }
 }
 
-impl Batches {
+impl InflightBatches {
     fn begin(&mut self, count: usize) -> (usize, oneshot::Receiver<Vec<Code>>) {
         let (first, (done, receiver)) = (self.next_number, oneshot::channel());
         self.next_number += count;
@@ -243,8 +245,8 @@ impl Batches {
         (first, receiver)
     }
 
-    /// Ignores a report for a batch that has ended.
-    fn report(&mut self, number: usize, code: Code) {
+    /// Records the delivery result of one message. A result for a batch that has already ended is ignored.
+    fn record_delivery(&mut self, number: usize, code: Code) {
         if let Some((&first, batch)) = self.open.range_mut(..=number).next_back()
             && let Some(slot) = batch.codes.get_mut(number - first)
         {
@@ -266,30 +268,30 @@ impl Batches {
 
 impl ClientContext for Callbacks {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
-        self.log.line(level, facility, text);
+        self.log.handle_log_line(level, facility, text);
     }
 
-    /// The library also logs these errors.
+    /// Only detects an unreachable cluster; librdkafka also passes these errors to the log callback.
     fn error(&self, error: KafkaError, _: &str) {
-        if code_of(&error) == Code::AllBrokersDown && *self.start.borrow() == Start::Waiting {
-            self.start.send_replace(Start::Unreachable);
+        if error_code(&error) == Code::AllBrokersDown && *self.start.borrow() == FirstContact::Waiting {
+            self.start.send_replace(FirstContact::Unreachable);
         }
     }
 }
 
-impl ProducerContext<Cursor> for Callbacks {
+impl ProducerContext<KeylessPartitioner> for Callbacks {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, number: usize) {
-        let code = result.as_ref().map_or_else(|(error, _)| code_of(error), |_| Code::NoError);
-        self.batches.lock().report(number, code);
+        let code = result.as_ref().map_or_else(|(error, _)| error_code(error), |_| Code::NoError);
+        self.batches.lock().record_delivery(number, code);
     }
 
-    fn get_custom_partitioner(&self) -> Option<&Cursor> {
+    fn get_custom_partitioner(&self) -> Option<&KeylessPartitioner> {
         self.cursor.as_ref()
     }
 }
 
-fn code_of(error: &KafkaError) -> Code {
+fn error_code(error: &KafkaError) -> Code {
     error.rdkafka_error_code().unwrap_or(Code::Fail)
 }

@@ -10,13 +10,13 @@ use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 
-use super::log::{Log, Throttle};
+use super::log::{ClientLog, WarningThrottle};
 
 pub struct Options {
     pub servers: Vec<ServerAddress>,
     pub login: Option<Login>,
     pub tls: Option<BackEndTls>,
-    /// Bytes; 0 leaves it to the system.
+    /// Size of the socket's send buffer in bytes; 0 uses the system's default.
     pub send_buffer: u64,
     pub has_keepalive: bool,
     /// A connection ends if its setup or a request takes longer.
@@ -24,7 +24,7 @@ pub struct Options {
 }
 
 pub struct Login {
-    /// The name in SASL, such as `SCRAM-SHA-256`.
+    /// The SASL mechanism, such as `SCRAM-SHA-256`.
     pub mechanism: String,
     pub username: String,
     pub password: Secret,
@@ -35,7 +35,7 @@ pub struct Login {
 pub struct Cluster {
     pub(super) config: ClientConfig,
     pub(super) request_timeout: Duration,
-    throttle: Arc<Throttle>,
+    throttle: Arc<WarningThrottle>,
 }
 
 impl Cluster {
@@ -74,17 +74,17 @@ impl Cluster {
         if let Some(tls) = &options.tls {
             set_tls(&mut config, tls, &options.servers)?;
         }
-        config.create_native_config().map_err(explain_setup)?;
+        config.create_native_config().map_err(describe_setup_error)?;
         Ok(Cluster { config, request_timeout: options.request_timeout, throttle: Arc::default() })
     }
 
-    /// Returns the log for a new client.
-    pub(super) fn log(&self) -> Log {
-        Log::new(self.throttle.clone())
+    /// Returns the log handler for a new client.
+    pub(super) fn new_client_log(&self) -> ClientLog {
+        ClientLog::new(self.throttle.clone())
     }
 }
 
-/// Passes the contents of the files, which may be gone when a client is created.
+/// Sets the TLS options. It passes file contents, not paths, because the files may be gone when a client is created.
 fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress]) -> Result<(), String> {
     let checks_name = match tls.server_name_indication.as_deref() {
         Some("disable") => false,
@@ -101,7 +101,9 @@ fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress
         match &tls.cacertfile {
             Some(file) => config.set("ssl.ca.pem", pem::certificates_as_text(file)?),
             // The OpenSSL in this program does not know the paths of the system.
-            None => config.set("ssl.ca.location", outbound::authorities(None)?.to_string_lossy()),
+            None => {
+                config.set("ssl.ca.location", outbound::ca_file_or_system_default(None)?.to_string_lossy())
+            }
         };
     }
     match (&tls.certfile, &tls.keyfile) {
@@ -115,8 +117,8 @@ fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress
     }
 }
 
-/// The text of the library would quote the value of a setting, which may be a secret.
-pub(super) fn explain_setup(error: KafkaError) -> String {
+/// Describes a setup error. librdkafka's own text would quote the value of a setting, which may be a secret.
+pub(super) fn describe_setup_error(error: KafkaError) -> String {
     match error {
         KafkaError::ClientConfig(_, why, ..) | KafkaError::ClientCreation(why) => why,
         KafkaError::Nul(_) => "a setting has the character U+0000".into(),

@@ -1,6 +1,6 @@
 //! A member of a consumer group. It commits only the offsets of batches that were acknowledged.
 //!
-//! Its thread hands over one batch at a time, and waits. The library sends the heartbeats meanwhile.
+//! The consumer's thread hands over one batch at a time and waits. Meanwhile librdkafka sends the heartbeats.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -13,16 +13,16 @@ use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers};
 use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, explain_setup};
-use super::log::Log;
+use super::cluster::{Cluster, describe_setup_error};
+use super::log::ClientLog;
 
 const BATCH_MAX: usize = 500;
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// The thread begins to leave so long after the drop of its consumer.
+/// Poll timeout: the thread starts to leave the group within this time after its consumer is dropped.
 const POLL_TIME: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
-pub struct Group {
+pub struct ConsumerGroupOptions {
     pub id: String,
     pub topics: Vec<String>,
     /// A partition without a committed offset is read from its end, not from its beginning.
@@ -30,7 +30,7 @@ pub struct Group {
 }
 
 /// A message from Kafka.
-pub struct Incoming<'a> {
+pub struct IncomingMessage<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,
@@ -43,25 +43,25 @@ pub struct Incoming<'a> {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event<T> {
-    /// No further event comes before [`Consumer::acknowledge`].
+    /// A batch of messages. No further event comes until [`Consumer::acknowledge`] is called.
     Batch(Vec<T>),
     /// The number of partitions that this member has now.
     Assigned(usize),
-    /// The member cannot work, for a reason that a new connection would not show.
+    /// The consumer cannot work, for a reason that a connection check would not detect, such as a missing permission.
     Refused(String),
 }
 
-/// The member leaves its group when this value is dropped.
+/// A member of a Kafka consumer group. It leaves the group when this value is dropped.
 pub struct Consumer<T> {
     events: mpsc::Receiver<Event<T>>,
     acknowledgements: mpsc::Sender<()>,
     ended: oneshot::Receiver<()>,
 }
 
-/// The side of the thread. The library calls it only from there.
-struct Member<T> {
-    group: Group,
-    log: Log,
+/// The state of the consumer's thread. librdkafka calls its callbacks only on that thread.
+struct GroupMember<T> {
+    group: ConsumerGroupOptions,
+    log: ClientLog,
     request_timeout: Duration,
     batch: Mutex<Batch<T>>,
     events: mpsc::Sender<Event<T>>,
@@ -72,7 +72,7 @@ struct Batch<T> {
     items: Vec<T>,
     count: usize,
     bytes: usize,
-    /// Topic, partition and last offset of each run of messages.
+    /// Topic, partition and last offset for each sequence of consecutive messages from one partition.
     offsets: Vec<(String, i32, i64)>,
 }
 
@@ -80,14 +80,14 @@ impl<T: Send + 'static> Consumer<T> {
     /// Joins the group. `convert` appends the items for a message, on the thread of the consumer.
     pub fn start(
         cluster: &Cluster,
-        group: &Group,
-        convert: impl FnMut(&Incoming<'_>, &mut Vec<T>) + Send + 'static,
+        group: &ConsumerGroupOptions,
+        convert: impl FnMut(&IncomingMessage<'_>, &mut Vec<T>) + Send + 'static,
     ) -> Result<Consumer<T>, String> {
         let ((sender, events), (acknowledgements, receiver)) = (mpsc::channel(1), mpsc::channel(1));
         let (config, (end, ended)) = (config(cluster, group), oneshot::channel());
-        let member = Member {
+        let member = GroupMember {
             group: group.clone(),
-            log: cluster.log(),
+            log: cluster.new_client_log(),
             request_timeout: cluster.request_timeout,
             batch: Mutex::new(Batch::new()),
             events: sender.clone(),
@@ -97,7 +97,7 @@ impl<T: Send + 'static> Consumer<T> {
             if let Err(error) =
                 config.create_with_context(member).and_then(|client| consume(&client, convert))
             {
-                let _ = sender.blocking_send(Event::Refused(explain_setup(error)));
+                let _ = sender.blocking_send(Event::Refused(describe_setup_error(error)));
             }
             let _ = end.send(());
         };
@@ -108,34 +108,34 @@ impl<T: Send + 'static> Consumer<T> {
         Ok(Consumer { events, acknowledgements, ended })
     }
 
-    /// `None` after a fatal error.
+    /// Returns the next event; `None` after a fatal error.
     pub async fn next(&mut self) -> Option<Event<T>> {
         self.events.recv().await
     }
 
-    /// The last batch is safe. Its offsets are committed within a second, and before its partitions go to another member.
+    /// Confirms the last batch. Its offsets are committed within a second, and before its partitions go to another member.
     pub fn acknowledge(&self) {
         let _ = self.acknowledgements.try_send(());
     }
 
-    /// Returns when the last offsets are committed and the member has left, or the library has given that up.
+    /// Leaves the group. Returns when the last offsets are committed and the member has left, or librdkafka has given up.
     pub async fn leave(self) {
         drop((self.events, self.acknowledgements));
         let _ = self.ended.await;
     }
 }
 
-fn config(cluster: &Cluster, group: &Group) -> ClientConfig {
+fn config(cluster: &Cluster, group: &ConsumerGroupOptions) -> ClientConfig {
     let mut config = cluster.config.clone();
     config
         .set("group.id", &group.id)
         .set("auto.offset.reset", if group.starts_at_end { "latest" } else { "earliest" })
         .set("enable.auto.offset.store", "false")
         .set("auto.commit.interval.ms", "1000")
-        // The shortest session that brokers allow by default.
+        // The shortest session timeout that Kafka brokers allow by default.
         .set("session.timeout.ms", "6000")
         .set("heartbeat.interval.ms", "1000")
-        // A member that cannot hand over its batch leaves its partitions to the others.
+        // A member that cannot hand over its batch within this time loses its partitions to the other members.
         .set("max.poll.interval.ms", "30000")
         .set("partition.assignment.strategy", "roundrobin,range")
         .set("topic.metadata.refresh.interval.ms", "10000")
@@ -148,8 +148,8 @@ fn config(cluster: &Cluster, group: &Group) -> ClientConfig {
 
 /// Runs until the consumer is dropped or an error is fatal.
 fn consume<T: Send>(
-    client: &BaseConsumer<Member<T>>,
-    mut convert: impl FnMut(&Incoming<'_>, &mut Vec<T>),
+    client: &BaseConsumer<GroupMember<T>>,
+    mut convert: impl FnMut(&IncomingMessage<'_>, &mut Vec<T>),
 ) -> KafkaResult<()> {
     let member = client.context();
     client.subscribe(&Vec::from_iter(member.group.topics.iter().map(String::as_str)))?;
@@ -157,9 +157,9 @@ fn consume<T: Send>(
     while !member.events.is_closed() {
         is_collecting = match client.poll(if is_collecting { Duration::ZERO } else { POLL_TIME }) {
             Some(Ok(message)) => {
-                let (message, mut batch) = (Incoming::new(&message), member.batch.lock());
+                let (message, mut batch) = (IncomingMessage::new(&message), member.batch.lock());
                 convert(&message, &mut batch.items);
-                batch.note(&message);
+                batch.record_message(&message);
                 batch.count < BATCH_MAX && batch.bytes < BATCH_BYTES_MAX
             }
             Some(Err(error)) if client.client().fatal_error().is_some() => return Err(error),
@@ -167,34 +167,39 @@ fn consume<T: Send>(
             Some(Err(_)) | None => false,
         };
         if !is_collecting {
-            member.hand_over(client);
+            member.deliver_batch(client);
         }
     }
     Ok(())
 }
 
-impl<T: Send> Member<T> {
-    /// The receiver is gone while the member leaves.
-    fn tell(&self, event: Event<T>) {
+impl<T: Send> GroupMember<T> {
+    /// Sends an event to the `Consumer`. An error is ignored, as the receiver is gone while the member leaves the group.
+    fn send_event(&self, event: Event<T>) {
         let _ = self.events.blocking_send(event);
     }
 
-    fn hand_over(&self, client: &BaseConsumer<Self>) {
+    fn deliver_batch(&self, client: &BaseConsumer<Self>) {
         let batch = std::mem::replace(&mut *self.batch.lock(), Batch::new());
         if batch.count == 0 {
             return;
         }
-        self.tell(Event::Batch(batch.items));
+        self.send_event(Event::Batch(batch.items));
         if self.acknowledgements.lock().blocking_recv().is_some() {
             for (topic, partition, offset) in batch.offsets {
-                // It fails for a partition that was lost. The new owner repeats the batch.
+                // Storing fails if the partition was reassigned. Its new owner then receives the batch again.
                 let _ = client.store_offset(&topic, partition, offset);
             }
         }
     }
 
-    /// Commits the end of each partition that has no offset yet. Otherwise its next owner would start at a later end, and skip messages.
-    fn commit_start(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<()> {
+    /// Commits the end offset of each partition without an offset. Otherwise its next owner would start later and skip
+    /// messages.
+    fn commit_initial_offsets(
+        &self,
+        client: &BaseConsumer<Self>,
+        partitions: &TopicPartitionList,
+    ) -> KafkaResult<()> {
         let (committed, mut new) =
             (client.committed_offsets(partitions.clone(), self.request_timeout)?, TopicPartitionList::new());
         for partition in committed.elements() {
@@ -210,9 +215,9 @@ impl<T: Send> Member<T> {
     }
 }
 
-impl<T: Send> ClientContext for Member<T> {
+impl<T: Send> ClientContext for GroupMember<T> {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
-        self.log.line(level, facility, text);
+        self.log.handle_log_line(level, facility, text);
     }
 
     fn error(&self, error: KafkaError, text: &str) {
@@ -226,25 +231,25 @@ impl<T: Send> ClientContext for Member<T> {
             | Code::GroupMaxSizeReached,
         ) = error.rdkafka_error_code()
         {
-            self.tell(Event::Refused(text.to_owned()));
+            self.send_event(Event::Refused(text.to_owned()));
         }
     }
 }
 
-impl<T: Send> ConsumerContext for Member<T> {
+impl<T: Send> ConsumerContext for GroupMember<T> {
     fn pre_rebalance(&self, client: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        self.hand_over(client);
-        let Rebalance::Assign(partitions) = rebalance else { return self.tell(Event::Assigned(0)) };
+        self.deliver_batch(client);
+        let Rebalance::Assign(partitions) = rebalance else { return self.send_event(Event::Assigned(0)) };
         if self.group.starts_at_end
             && partitions.count() > 0
-            && let Err(error) = self.commit_start(client, partitions)
+            && let Err(error) = self.commit_initial_offsets(client, partitions)
         {
             self.log.warn(&format!(
                 "the first offsets of the group {} are not committed: {error}",
                 self.group.id
             ));
         }
-        self.tell(Event::Assigned(partitions.count()));
+        self.send_event(Event::Assigned(partitions.count()));
     }
 
     fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
@@ -259,7 +264,10 @@ impl<T> Batch<T> {
         Batch { items: Vec::new(), count: 0, bytes: 0, offsets: Vec::new() }
     }
 
-    fn note(&mut self, &Incoming { topic, partition, offset, key, value, .. }: &Incoming<'_>) {
+    fn record_message(
+        &mut self,
+        &IncomingMessage { topic, partition, offset, key, value, .. }: &IncomingMessage<'_>,
+    ) {
         self.count += 1;
         self.bytes += key.unwrap_or_default().len() + value.unwrap_or_default().len();
         match self.offsets.last_mut() {
@@ -269,9 +277,9 @@ impl<T> Batch<T> {
     }
 }
 
-impl<'a> Incoming<'a> {
-    fn new(message: &'a BorrowedMessage<'_>) -> Incoming<'a> {
-        Incoming {
+impl<'a> IncomingMessage<'a> {
+    fn new(message: &'a BorrowedMessage<'_>) -> IncomingMessage<'a> {
+        IncomingMessage {
             topic: message.topic(),
             partition: message.partition(),
             offset: message.offset(),
@@ -282,7 +290,7 @@ impl<'a> Incoming<'a> {
         }
     }
 
-    /// Leaves out a header whose name is not UTF-8. The protocol forbids it, and the library panics on it.
+    /// Returns the headers, except those with a non-UTF-8 name, which the protocol forbids and on which the library panics.
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         self.headers.into_iter().flat_map(|headers| {
             let header = move |index| catch_unwind(AssertUnwindSafe(|| headers.try_get(index))).ok()?;

@@ -8,28 +8,28 @@ use rdkafka::config::RDKafkaLogLevel;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time of the last warning about a cluster. It outlives the clients, which are replaced at each attempt of an outage.
+/// The time of the last warning about a cluster. It outlives the clients, which are replaced at each retry in an outage.
 #[derive(Default)]
-pub(super) struct Throttle(Mutex<Option<Instant>>);
+pub(super) struct WarningThrottle(Mutex<Option<Instant>>);
 
-pub(super) struct Log {
-    throttle: Arc<Throttle>,
-    /// The last failure of a connection, such as a refused login. A request only learns that it has timed out.
+pub(super) struct ClientLog {
+    throttle: Arc<WarningThrottle>,
+    /// The last connection failure, such as refused authentication. A request itself only reports a timeout.
     pub failure: Mutex<Option<String>>,
 }
 
-impl Log {
-    pub fn new(throttle: Arc<Throttle>) -> Log {
-        Log { throttle, failure: Mutex::default() }
+impl ClientLog {
+    pub fn new(throttle: Arc<WarningThrottle>) -> ClientLog {
+        ClientLog { throttle, failure: Mutex::default() }
     }
 
-    pub fn line(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
-        // The library takes each broker that hangs for a very old one.
+    pub fn handle_log_line(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        // Remove a misleading hint: librdkafka suspects a very old broker version whenever a broker hangs.
         let text = text.split(": probably due to broker version").next().unwrap_or(text);
         if facility == "FAIL" {
             *self.failure.lock() = Some(text.to_owned());
         }
-        // An operator cannot change the settings that the library remarks on.
+        // Configuration warnings (`CONFWARN`) are only debug lines, as an operator cannot change those settings.
         if level as u8 <= RDKafkaLogLevel::Warning as u8 && facility != "CONFWARN" {
             self.warn(text);
         } else {

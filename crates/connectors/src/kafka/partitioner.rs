@@ -7,28 +7,28 @@ use rdkafka::metadata::MetadataTopic;
 use rdkafka::producer::Partitioner;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strategy {
-    /// A random partition for each batch, which is one request then.
+pub enum PartitionStrategy {
+    /// One random partition for a whole batch, so that the batch needs only one request.
     Random,
     /// The next partition for each message.
     RoundRobin,
-    /// The hash murmur2 of the key, as in the client for Java.
+    /// By the murmur2 hash of the key, as in the Java client.
     Key,
 }
 
-/// The strategies that ignore the key. They avoid partitions without a leader.
-pub(super) struct Cursor {
+/// The partitioner for the strategies that ignore the key. It avoids partitions without a leader.
+pub(super) struct KeylessPartitioner {
     position: AtomicU32,
     step: u32,
-    /// A topic, and its partitions with a leader. The library places its first messages before it knows that of any partition.
+    /// A topic and its partitions that have a leader. librdkafka partitions the first messages before it knows any leader.
     assumed: Mutex<Option<(String, Vec<i32>)>>,
 }
 
-impl Cursor {
-    /// `None` if the library has the strategy.
-    pub fn new(strategy: Strategy) -> Option<Cursor> {
-        let step = u32::from(strategy == Strategy::RoundRobin);
-        (strategy != Strategy::Key).then(|| Cursor {
+impl KeylessPartitioner {
+    /// Returns `None` for partitioning by key, which librdkafka implements itself.
+    pub fn new(strategy: PartitionStrategy) -> Option<KeylessPartitioner> {
+        let step = u32::from(strategy == PartitionStrategy::RoundRobin);
+        (strategy != PartitionStrategy::Key).then(|| KeylessPartitioner {
             position: AtomicU32::new(0),
             step,
             assumed: Mutex::default(),
@@ -51,7 +51,7 @@ impl Cursor {
     }
 }
 
-impl Partitioner for Cursor {
+impl Partitioner for KeylessPartitioner {
     fn partition(&self, topic: &str, _: Option<&[u8]>, count: i32, has_leader: impl Fn(i32) -> bool) -> i32 {
         let first = (self.position.fetch_add(self.step, Ordering::Relaxed) % count.max(1) as u32) as i32;
         let is_assumed = |partition: &i32| {

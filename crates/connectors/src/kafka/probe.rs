@@ -3,49 +3,51 @@
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::client::{Client, Start};
+use super::client::{Client, FirstContact};
 use super::cluster::Cluster;
 
-/// A request without a topic would list all of them.
+/// The topic to query if none is configured, because a metadata request without a topic would list all topics.
 const ANY_TOPIC: &str = "__consumer_offsets";
-/// Each check has some threads.
+/// Maximum number of concurrent health checks, as each check starts several threads.
 const CHECKS_MAX: usize = 3;
 
-/// Each check makes a new connection, so it tests TLS and the login too.
-pub struct Probe {
+/// Checks the health of a Kafka cluster. Each check opens a new connection, so it also tests TLS and authentication.
+pub struct HealthCheck {
     cluster: Cluster,
     topics: Vec<String>,
     permits: Semaphore,
 }
 
-impl Probe {
-    /// The topics have to exist.
-    pub fn new(cluster: Cluster, topics: &[String]) -> Probe {
-        Probe { cluster, topics: topics.into(), permits: Semaphore::new(CHECKS_MAX) }
+impl HealthCheck {
+    /// Creates a health check that also requires `topics` to exist.
+    pub fn new(cluster: Cluster, topics: &[String]) -> HealthCheck {
+        HealthCheck { cluster, topics: topics.into(), permits: Semaphore::new(CHECKS_MAX) }
     }
 
     pub async fn check(&self) -> Result<(), String> {
         self.check_topics(&self.topics).await
     }
 
-    /// True if all brokers of a topic work, so that a request may have timed out because of its contents.
-    pub(super) async fn is_whole(&self, topic: &str) -> bool {
+    /// True if all brokers of a topic work, in which case a timeout may be due to the contents of the request.
+    pub(super) async fn is_topic_healthy(&self, topic: &str) -> bool {
         let _permit = self.permits.acquire().await;
         let (topic, limit) = (topic.to_owned(), self.cluster.request_timeout);
-        let client = Client::new(self.cluster.config.clone(), self.cluster.log(), None, Vec::new()).await;
+        let client =
+            Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, Vec::new()).await;
         let Ok(client) = client else { return false };
-        spawn_blocking(move || client.reaches_all_of(&topic, limit)).await.unwrap_or(false)
+        spawn_blocking(move || client.is_topic_fully_available(&topic, limit)).await.unwrap_or(false)
     }
 
-    /// The same as [`Probe::check`] for other topics.
+    /// Like [`HealthCheck::check`], but requires the `wanted` topics to exist.
     pub async fn check_topics(&self, wanted: &[String]) -> Result<(), String> {
         let _permit = self.permits.acquire().await;
         let topics = if wanted.is_empty() { vec![ANY_TOPIC.to_owned()] } else { wanted.to_vec() };
-        let client = Client::new(self.cluster.config.clone(), self.cluster.log(), None, topics).await?;
-        match client.started(self.cluster.request_timeout).await {
-            Start::Answered(_) if wanted.is_empty() => Ok(()),
-            Start::Answered(found) => found,
-            Start::Waiting | Start::Unreachable => Err(client.explain_silence()),
+        let client =
+            Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, topics).await?;
+        match client.await_first_contact(self.cluster.request_timeout).await {
+            FirstContact::Answered(_) if wanted.is_empty() => Ok(()),
+            FirstContact::Answered(found) => found,
+            FirstContact::Waiting | FirstContact::Unreachable => Err(client.explain_missing_answer()),
         }
     }
 }

@@ -1,9 +1,10 @@
 //! A producer that keeps the order of each partition, and finds the message that a broker refuses.
 //!
-//! Left alone, the library gives up a message and goes on with the next one. So messages never expire in it, and a final error is fatal
-//! for the idempotent client ("gapless"). A failed attempt retires its client, and the next one starts with the first missing message.
+//! By default librdkafka drops a failed message and continues with the next. So messages never expire here, and a final
+//! error is fatal for the idempotent client ("gapless"). After a failed attempt, a new client starts with the first missing
+//! message.
 //!
-//! A broker refuses a whole request, which may have messages of several batches. A second client sends the suspects one by one.
+//! A broker refuses a whole request, which may span several batches. A second client then resends its messages one by one.
 
 use std::slice;
 use std::time::Duration;
@@ -13,23 +14,23 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::client::{Client, Outgoing};
+use super::client::{Client, OutgoingMessage};
 use super::cluster::Cluster;
-use super::partitioner::{Cursor, Strategy};
-use super::probe::Probe;
+use super::partitioner::{KeylessPartitioner, PartitionStrategy};
+use super::probe::HealthCheck;
 
-/// An attempt has the time of so many requests. Repetitions within it make no duplicates.
+/// The timeout of an attempt, as a multiple of the request timeout. Retries within one attempt create no duplicates.
 const REQUESTS_PER_ATTEMPT: u32 = 3;
 
 #[derive(Clone)]
 pub struct ProducerOptions {
     pub acks: Acks,
-    /// It applies only to [`Acks::All`].
+    /// Enables the idempotent producer. Applies only with [`Acks::All`].
     pub is_idempotent: bool,
-    pub strategy: Strategy,
+    pub strategy: PartitionStrategy,
     /// `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     pub compression: String,
-    /// The limit of a request, and so of a message, before compression.
+    /// Maximum size of a request, and so of a message, in bytes before compression.
     pub batch_bytes_max: u64,
     /// New partitions are found at this interval.
     pub refresh_interval: Duration,
@@ -37,7 +38,7 @@ pub struct ProducerOptions {
     pub creates_topics: bool,
 }
 
-/// The brokers that have a message when it is confirmed.
+/// The Kafka `acks` setting: the replicas that must have a message before it is confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
     All = -1,
@@ -47,52 +48,58 @@ pub enum Acks {
 
 /// The result of an attempt for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum DeliveryReport {
     Delivered,
-    /// The cluster is away or busy. It may have the message.
+    /// The cluster is unreachable or busy. It may have stored the message.
     Unavailable(String),
-    /// The same, although all brokers of the topic answer other requests.
+    /// No confirmation came in time, although all brokers of the topic answer other requests.
     TimedOut(String),
-    /// The cluster has answered with an error that may pass, such as a missing permission.
+    /// The cluster has answered with an error that may be temporary, such as a missing permission.
     Failed(String),
     /// The topic does not exist, or cannot have this name.
     NoTopic(String),
     /// The cluster will never take this message.
     Refused(String),
-    /// The attempt has ended before this message.
+    /// The attempt has ended before this message was delivered.
     Skipped,
 }
 
-/// It connects at its first batch.
+/// A Kafka producer, which connects when it sends its first batch.
 pub struct Producer {
     cluster: Cluster,
     options: ProducerOptions,
-    probe: Probe,
+    probe: HealthCheck,
     for_batches: Mutex<Option<Client>>,
     for_suspects: Mutex<Option<Client>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
+enum ClientRole {
     Batches,
     Suspects,
 }
 
 impl Producer {
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Producer {
-        let probe = Probe::new(cluster.clone(), &[]);
+        let probe = HealthCheck::new(cluster.clone(), &[]);
         Producer { cluster, options, probe, for_batches: Mutex::default(), for_suspects: Mutex::default() }
     }
 
     /// Makes one attempt, and returns a report for each message. `messages` is not empty.
-    pub async fn send<'a, H>(&self, messages: &[Outgoing<'a, H>]) -> Vec<Report>
+    pub async fn send<'a, H>(&self, messages: &[OutgoingMessage<'a, H>]) -> Vec<DeliveryReport>
     where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
-        let client = self.client(&mut *self.for_batches.lock().await, Role::Batches, messages[0].topic).await;
+        let client = self
+            .reuse_or_create_client(
+                &mut *self.for_batches.lock().await,
+                ClientRole::Batches,
+                messages[0].topic,
+            )
+            .await;
         let client = match client {
             Ok(client) => client,
-            Err(why) => return vec![Report::Unavailable(why); messages.len()],
+            Err(why) => return vec![DeliveryReport::Unavailable(why); messages.len()],
         };
         let codes = client.send(messages, self.attempt_limit()).await;
         let is_final = |code: &Code| matches!(code, Code::NoError | Code::BadMessage);
@@ -103,19 +110,19 @@ impl Producer {
         let silent = codes.iter().position(|code| *code == Code::MessageTimedOut);
         let mut whole_topic = silent.filter(|_| client.has_lost_a_connection()).map(|at| messages[at].topic);
         if let Some(topic) = whole_topic
-            && !self.probe.is_whole(topic).await
+            && !self.probe.is_topic_healthy(topic).await
         {
             whole_topic = None;
         }
-        let has_suspects = codes.iter().any(|code| blames_a_message(*code));
+        let has_suspects = codes.iter().any(|code| is_caused_by_message(*code));
         let has_cause = codes.iter().any(|code| !is_final(code) && *code != Code::PurgeQueue);
-        let report = |(code, message): (&Code, &Outgoing<'a, H>)| match code {
-            Code::PurgeQueue if has_cause => Report::Skipped,
-            _ if has_suspects && !is_final(code) => Report::Skipped,
+        let report = |(code, message): (&Code, &OutgoingMessage<'a, H>)| match code {
+            Code::PurgeQueue if has_cause => DeliveryReport::Skipped,
+            _ if has_suspects && !is_final(code) => DeliveryReport::Skipped,
             Code::MessageTimedOut if whole_topic == Some(message.topic) => {
-                Report::TimedOut(client.explain_silence())
+                DeliveryReport::TimedOut(client.explain_missing_answer())
             }
-            _ => self.report(*code, message.topic, &client),
+            _ => self.report_for_code(*code, message.topic, &client),
         };
         let mut reports: Vec<_> = codes.iter().zip(messages).map(report).collect();
         if has_suspects {
@@ -125,25 +132,33 @@ impl Producer {
         reports
     }
 
-    /// Sends the skipped messages, up to the first one that has to be repeated.
-    async fn send_one_by_one<'a, H>(&self, messages: &[Outgoing<'a, H>], reports: &mut [Report])
-    where
+    /// Sends the skipped messages individually, and stops at the first message that must be retried.
+    async fn send_one_by_one<'a, H>(
+        &self,
+        messages: &[OutgoingMessage<'a, H>],
+        reports: &mut [DeliveryReport],
+    ) where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
         let mut slot = self.for_suspects.lock().await;
         let end = Instant::now() + self.cluster.request_timeout;
         for (message, report) in messages.iter().zip(reports) {
-            if *report != Report::Skipped {
+            if *report != DeliveryReport::Skipped {
                 continue;
             }
-            // The slot is empty meanwhile: a cancelled message must not share a request with the next one.
-            let client = match self.client(&mut slot.take(), Role::Suspects, message.topic).await {
+            // Take the client out of its slot while sending, so that a cancelled message cannot share a request with the
+            // next.
+            let client = match self
+                .reuse_or_create_client(&mut slot.take(), ClientRole::Suspects, message.topic)
+                .await
+            {
                 Ok(client) => client,
-                Err(why) => return *report = Report::Unavailable(why),
+                Err(why) => return *report = DeliveryReport::Unavailable(why),
             };
             let codes = client.send(slice::from_ref(message), self.attempt_limit()).await;
-            *report = self.report(codes[0], message.topic, &client);
-            *slot = matches!(report, Report::Delivered | Report::Refused(_)).then_some(client);
+            *report = self.report_for_code(codes[0], message.topic, &client);
+            *slot =
+                matches!(report, DeliveryReport::Delivered | DeliveryReport::Refused(_)).then_some(client);
             if slot.is_none() || Instant::now() > end {
                 return;
             }
@@ -154,18 +169,24 @@ impl Producer {
         self.cluster.request_timeout * REQUESTS_PER_ATTEMPT
     }
 
-    async fn client(&self, slot: &mut Option<Client>, role: Role, topic: &str) -> Result<Client, String> {
+    async fn reuse_or_create_client(
+        &self,
+        slot: &mut Option<Client>,
+        role: ClientRole,
+        topic: &str,
+    ) -> Result<Client, String> {
         let client = match slot.take().filter(Client::is_usable) {
             Some(client) => client,
             None => {
-                let cursor = Cursor::new(self.options.strategy);
-                Client::new(self.config(role), self.cluster.log(), cursor, vec![topic.to_owned()]).await?
+                let cursor = KeylessPartitioner::new(self.options.strategy);
+                Client::new(self.config(role), self.cluster.new_client_log(), cursor, vec![topic.to_owned()])
+                    .await?
             }
         };
         Ok(slot.insert(client).clone())
     }
 
-    fn config(&self, role: Role) -> ClientConfig {
+    fn config(&self, role: ClientRole) -> ClientConfig {
         let (options, mut config) = (&self.options, self.cluster.config.clone());
         let is_idempotent = options.is_idempotent && options.acks == Acks::All;
         config
@@ -176,45 +197,45 @@ impl Producer {
             .set("compression.codec", &options.compression)
             .set("message.max.bytes", options.batch_bytes_max.to_string())
             .set("batch.size", options.batch_bytes_max.to_string())
-            // The batches in flight limit the queue.
+            // No limit here: the number of batches in flight already bounds the queue.
             .set("queue.buffering.max.messages", "0")
-            // Just long enough to enqueue a batch.
-            .set("linger.ms", if role == Role::Batches { "1" } else { "0" })
+            // Linger just long enough for a whole batch to be enqueued.
+            .set("linger.ms", if role == ClientRole::Batches { "1" } else { "0" })
             .set("allow.auto.create.topics", options.creates_topics.to_string())
             .set("topic.metadata.refresh.interval.ms", options.refresh_interval.as_millis().to_string())
             .set("topic.metadata.propagation.max.ms", "0");
-        if is_idempotent && role == Role::Batches {
+        if is_idempotent && role == ClientRole::Batches {
             config.set("enable.gapless.guarantee", "true");
         }
         match options.strategy {
-            Strategy::Key => config.set("partitioner", "murmur2_random"),
-            // Otherwise the library would place the messages without a key by itself.
+            PartitionStrategy::Key => config.set("partitioner", "murmur2_random"),
+            // Disable sticky partitioning, or librdkafka would itself choose the partition for messages without a key.
             _ => config.set("sticky.partitioning.linger.ms", "0"),
         };
         config
     }
 
-    fn report(&self, code: Code, topic: &str, client: &Client) -> Report {
+    fn report_for_code(&self, code: Code, topic: &str, client: &Client) -> DeliveryReport {
         match code {
-            Code::NoError => Report::Delivered,
-            Code::BadMessage => Report::Refused(format!(
+            Code::NoError => DeliveryReport::Delivered,
+            Code::BadMessage => DeliveryReport::Refused(format!(
                 "the record is larger than max_batch_bytes ({})",
                 self.options.batch_bytes_max
             )),
             Code::MessageTimedOut | Code::PurgeQueue | Code::PurgeInflight | Code::Fatal => {
-                Report::Unavailable(client.explain_silence())
+                DeliveryReport::Unavailable(client.explain_missing_answer())
             }
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::InvalidTopic => {
-                Report::NoTopic(format!("topic {topic}: {code}"))
+                DeliveryReport::NoTopic(format!("topic {topic}: {code}"))
             }
-            _ if blames_a_message(code) => Report::Refused(format!("topic {topic}: {code}")),
-            _ => Report::Failed(format!("topic {topic}: {code}")),
+            _ if is_caused_by_message(code) => DeliveryReport::Refused(format!("topic {topic}: {code}")),
+            _ => DeliveryReport::Failed(format!("topic {topic}: {code}")),
         }
     }
 }
 
-/// The errors of the protocol that the contents of a request cause.
-fn blames_a_message(code: Code) -> bool {
+/// Returns true for the Kafka errors that the contents of a request cause.
+fn is_caused_by_message(code: Code) -> bool {
     matches!(
         code,
         Code::MessageSizeTooLarge

@@ -14,7 +14,7 @@ use super::*;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 type Mock = MockCluster<'static, DefaultProducerContext>;
-type Plain<'a> = Outgoing<'a, Empty<(&'a str, &'a [u8])>>;
+type Plain<'a> = OutgoingMessage<'a, Empty<(&'a str, &'a [u8])>>;
 
 /// One broker with the topic `t`.
 fn mock(partitions: i32) -> Mock {
@@ -39,7 +39,7 @@ fn producer(options: &Options) -> Producer {
     let own = ProducerOptions {
         acks: Acks::All,
         is_idempotent: true,
-        strategy: Strategy::RoundRobin,
+        strategy: PartitionStrategy::RoundRobin,
         compression: "none".into(),
         batch_bytes_max: 2_000,
         refresh_interval: Duration::from_secs(60),
@@ -49,7 +49,7 @@ fn producer(options: &Options) -> Producer {
 }
 
 fn message(value: &str) -> Plain<'_> {
-    Outgoing { topic: "t", key: None, value: value.as_bytes(), headers: empty(), timestamp: 1 }
+    OutgoingMessage { topic: "t", key: None, value: value.as_bytes(), headers: empty(), timestamp: 1 }
 }
 
 async fn send(producer: &Producer, value: &str) -> String {
@@ -57,8 +57,8 @@ async fn send(producer: &Producer, value: &str) -> String {
 }
 
 fn consumer(mock: &Mock) -> Consumer<String> {
-    let group = Group { id: "g".into(), topics: vec!["t".into()], starts_at_end: true };
-    let text = |message: &Incoming<'_>, out: &mut Vec<String>| {
+    let group = ConsumerGroupOptions { id: "g".into(), topics: vec!["t".into()], starts_at_end: true };
+    let text = |message: &IncomingMessage<'_>, out: &mut Vec<String>| {
         out.push(String::from_utf8_lossy(message.value.unwrap()).into())
     };
     Consumer::start(&Cluster::new(&options(mock)).unwrap(), &group, text).unwrap()
@@ -99,7 +99,13 @@ async fn each_error_has_its_class_and_the_next_message_arrives() {
         assert_eq!(send(&producer, "next").await, "Delivered", "{errors:?}");
     }
     let reports = producer.send(&["a", &"x".repeat(2_000), "b"].map(message)).await;
-    assert!(matches!(reports[..], [Report::Delivered, Report::Refused(_), Report::Delivered]), "{reports:?}");
+    assert!(
+        matches!(
+            reports[..],
+            [DeliveryReport::Delivered, DeliveryReport::Refused(_), DeliveryReport::Delivered]
+        ),
+        "{reports:?}"
+    );
 }
 
 #[tokio::test]
@@ -110,7 +116,7 @@ async fn a_missing_right_or_topic_is_named_and_its_repair_is_noticed() {
     let report = send(&producer, "x").await;
     assert!(report.starts_with("Unavailable") && report.contains("Cluster authorization failed"), "{report}");
 
-    let probe = Probe::new(Cluster::new(&options(&mock)).unwrap(), &["t".into()]);
+    let probe = HealthCheck::new(Cluster::new(&options(&mock)).unwrap(), &["t".into()]);
     mock.topic_error("t", RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
     assert!(probe.check().await.unwrap_err().starts_with("topic t: UnknownTopic"));
     let report = send(&producer, "x").await;
@@ -142,7 +148,10 @@ async fn a_time_out_may_be_that_of_its_message_only_if_the_topic_is_whole() {
 async fn round_robin_avoids_a_partition_without_a_leader() {
     let mock = mock(3);
     mock.partition_leader("t", 1, None).unwrap();
-    assert_eq!(producer(&options(&mock)).send(&["x"; 6].map(message)).await, vec![Report::Delivered; 6]);
+    assert_eq!(
+        producer(&options(&mock)).send(&["x"; 6].map(message)).await,
+        vec![DeliveryReport::Delivered; 6]
+    );
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ pub(crate) const UNAVAILABLE: u32 = 52;
 pub(crate) const UNWILLING_TO_PERFORM: u32 = 53;
 pub(crate) const OTHER: u32 = 80;
 
-/// Trouble of the server, whatever the request is. Another server may answer.
+/// Result codes that mean a problem of the server, regardless of the request. Another server may answer.
 pub(crate) const OF_SERVER: [u32; 7] = [
     OPERATIONS_ERROR,
     TIME_LIMIT_EXCEEDED,
@@ -27,7 +27,7 @@ pub(crate) const OF_SERVER: [u32; 7] = [
     UNAVAILABLE,
     OTHER,
 ];
-/// A bind is refused for its account: the password is wrong, or the account is locked.
+/// Result codes with which a bind is refused because of the account: the password is wrong, or the account is locked.
 pub(crate) const OF_ACCOUNT: [u32; 6] = [
     CONSTRAINT_VIOLATION,
     NO_SUCH_OBJECT,

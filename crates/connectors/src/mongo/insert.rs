@@ -8,7 +8,7 @@ use mongodb::bson::{Document, RawArrayBuf, RawDocument, RawDocumentBuf, rawdoc};
 use crate::fault::Fault;
 
 const DUPLICATE_KEY: i32 = 11_000;
-/// Errors that the document causes.
+/// Error codes that are caused by the document itself.
 const OF_DOCUMENT: [i32; 18] = [
     2,      // BadValue
     14,     // TypeMismatch
@@ -29,7 +29,7 @@ const OF_DOCUMENT: [i32; 18] = [
     17_262, // No valid language for a text index.
     DUPLICATE_KEY,
 ];
-/// Errors of the network, of time limits, elections and shutdowns, and a full disk.
+/// Error codes for network failures, timeouts, elections, shutdowns and a full disk.
 const OF_SERVER: [i32; 16] =
     [6, 7, 24, 50, 89, 91, 133, 189, 262, 9_001, 10_107, 11_600, 11_602, 13_435, 13_436, 14_031];
 
@@ -39,20 +39,20 @@ const OF_COLLECTION: [i32; 6] = [13, 20, 26, 166, 8_000, 12_501];
 /// The point at which a write is confirmed.
 #[derive(Clone, Copy)]
 pub enum WriteConcern {
-    /// It is in the memory of the primary.
+    /// The write is in the memory of the primary.
     Primary,
-    /// It is in the journals of a majority, so no crash or election takes it back.
+    /// The write is in the journals of a majority, so no crash or election can roll it back.
     Majority,
 }
 
-/// The end of an ordered insert before its last document was written.
+/// The reason why an ordered insert has stopped before its last document was written.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum InsertError {
     /// The documents before this index are written.
     At { index: usize, fault: Fault, is_duplicate_id: bool },
     /// No document is confirmed, although some may be written.
     Unconfirmed(Fault),
-    /// The same without an answer, from a server that answers other requests.
+    /// Like `Unconfirmed`, but the insert has timed out although the server answers other requests.
     TimedOut(String),
 }
 
@@ -64,7 +64,7 @@ pub(super) fn command(
 ) -> RawDocumentBuf {
     let concern = match concern {
         WriteConcern::Primary => rawdoc! { "w": 1 },
-        // Shorter than the limit, so that the reason is known before the request is given up.
+        // Shorter than the request timeout, so that the server reports the cause before the request times out.
         WriteConcern::Majority => {
             rawdoc! { "w": "majority", "wtimeout": i32::try_from(limit.as_millis() * 4 / 5).unwrap_or(i32::MAX) }
         }
@@ -74,13 +74,14 @@ pub(super) fn command(
     command
 }
 
-/// Reads the answer to an insert of so many documents.
-pub(super) fn read(answer: &Document, count: usize) -> Result<(), Stop> {
+/// Parses the answer to an insert of `count` documents.
+pub(super) fn parse_answer(answer: &Document, count: usize) -> Result<(), InsertError> {
     let message = |error: &Document| error.get_str("errmsg").unwrap_or_default().to_owned();
-    // This comes first: the documents before a write error, and the original of a duplicate, are not safe either.
+    // Check the write concern first: if it failed, even documents before a write error, or a duplicate's original, may be
+    // lost.
     if let Ok(error) = answer.get_document("writeConcernError") {
         let cause = format!("MongoDB has not replicated the write: {:.300}", message(error));
-        return Err(Stop::Unconfirmed(Fault::NoAnswer(cause)));
+        return Err(InsertError::Unconfirmed(Fault::NoAnswer(cause)));
     }
     let number = |of: &Document, name| usize::try_from(of.get_i32(name).ok()?).ok();
     let error = answer.get_array("writeErrors").ok().and_then(|errors| errors.first()?.as_document());
@@ -90,17 +91,17 @@ pub(super) fn read(answer: &Document, count: usize) -> Result<(), Stop> {
             let code = error.get_i32("code").unwrap_or_default();
             let is_duplicate_id = code == DUPLICATE_KEY
                 && error.get_document("keyPattern").is_ok_and(|key| key.keys().eq(["_id"]));
-            Err(match fault(code, &message(error)) {
-                Fault::NoAnswer(why) => Stop::Unconfirmed(Fault::NoAnswer(why)),
-                fault if OF_COLLECTION.contains(&code) => Stop::Unconfirmed(fault),
-                fault => Stop::At { index, fault, is_duplicate_id },
+            Err(match classify_error(code, &message(error)) {
+                Fault::NoAnswer(why) => InsertError::Unconfirmed(Fault::NoAnswer(why)),
+                fault if OF_COLLECTION.contains(&code) => InsertError::Unconfirmed(fault),
+                fault => InsertError::At { index, fault, is_duplicate_id },
             })
         }
-        _ => Err(Stop::Unconfirmed(Fault::NoAnswer("MongoDB has not confirmed all documents".into()))),
+        _ => Err(InsertError::Unconfirmed(Fault::NoAnswer("MongoDB has not confirmed all documents".into()))),
     }
 }
 
-pub(super) fn fault(code: i32, message: &str) -> Fault {
+pub(super) fn classify_error(code: i32, message: &str) -> Fault {
     let cause = format!("MongoDB answers {code}: {message:.300}");
     if OF_DOCUMENT.contains(&code) {
         Fault::BadAnswer(cause)
@@ -123,25 +124,31 @@ mod tests {
 
     #[test]
     fn an_error_names_its_document() {
-        let stop = |code, key| read(&failed(code, key), 3).unwrap_err();
-        assert!(matches!(stop(DUPLICATE_KEY, "_id"), Stop::At { index: 1, is_duplicate_id: true, .. }));
+        let stop = |code, key| parse_answer(&failed(code, key), 3).unwrap_err();
+        assert!(matches!(
+            stop(DUPLICATE_KEY, "_id"),
+            InsertError::At { index: 1, is_duplicate_id: true, .. }
+        ));
         assert!(matches!(
             stop(DUPLICATE_KEY, "serial"),
-            Stop::At { fault: Fault::BadAnswer(_), is_duplicate_id: false, .. }
+            InsertError::At { fault: Fault::BadAnswer(_), is_duplicate_id: false, .. }
         ));
-        assert!(matches!(stop(8_000, ""), Stop::Unconfirmed(Fault::BadQuery(_))));
-        assert!(matches!(stop(987_654, ""), Stop::At { fault: Fault::BadQuery(_), .. }));
+        assert!(matches!(stop(8_000, ""), InsertError::Unconfirmed(Fault::BadQuery(_))));
+        assert!(matches!(stop(987_654, ""), InsertError::At { fault: Fault::BadQuery(_), .. }));
     }
 
     #[test]
     fn a_write_that_an_election_may_take_back_is_repeated() {
-        assert_eq!(read(&doc! { "n": 3 }, 3), Ok(()));
+        assert_eq!(parse_answer(&doc! { "n": 3 }, 3), Ok(()));
         let mut duplicate = failed(DUPLICATE_KEY, "_id");
         duplicate.insert("writeConcernError", doc! { "code": 64 });
         for answer in
             [doc! { "n": 3, "writeConcernError": {} }, duplicate, failed(11_602, ""), doc! { "n": 2 }]
         {
-            assert!(matches!(read(&answer, 3), Err(Stop::Unconfirmed(Fault::NoAnswer(_)))), "{answer}");
+            assert!(
+                matches!(parse_answer(&answer, 3), Err(InsertError::Unconfirmed(Fault::NoAnswer(_)))),
+                "{answer}"
+            );
         }
     }
 }

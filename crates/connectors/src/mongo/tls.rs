@@ -8,30 +8,32 @@ use std::path::Path;
 use config::BackEndTls;
 use mongodb::options::{Tls, TlsOptions};
 use net::tls::TlsError;
-use net::tls::pem::{certificates, certificates_as_text, key_as_text};
+use net::tls::pem::{certificates_as_text, key_as_text, read_certificates};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 pub(crate) struct DriverTls {
     options: TlsOptions,
-    /// The driver wants the path of one file with certificate and key. This one is in memory, so that no copy of the key is on a disk.
+    /// Certificate and key in one in-memory file. The driver needs a path, and no copy of the key may be on a disk.
     identity: Option<File>,
-    /// A copy in memory, as an uploaded file is gone when the driver reads it.
+    /// An in-memory copy of the CA file, because an uploaded file is gone by the time the driver reads it.
     authorities: Option<File>,
 }
 
 impl DriverTls {
-    /// Checks the files now. The driver reads them later, and invalid ones must not replace those that are in use.
+    /// Validates the TLS files now. The driver reads them later, and invalid files must not replace the files in use.
     ///
     /// # Errors
-    /// A file cannot be used, or the driver cannot do this.
+    /// A file cannot be used, or the driver does not support a setting.
     pub fn new(settings: &BackEndTls) -> Result<DriverTls, String> {
         let name = settings.server_name_indication.as_deref();
         if settings.verify && name.is_some_and(|name| name != "disable") {
             return Err("ssl.server_name_indication can only be disable".into());
         }
-        let authorities = settings.cacertfile.as_deref().map(authorities).transpose()?;
+        let authorities = settings.cacertfile.as_deref().map(copy_ca_file_to_memory).transpose()?;
         let identity = match (&settings.certfile, &settings.keyfile) {
-            (Some(certfile), keyfile) => Some(identity(certfile, keyfile.as_ref().unwrap_or(certfile))?),
+            (Some(certfile), keyfile) => {
+                Some(cert_and_key_in_memory(certfile, keyfile.as_ref().unwrap_or(certfile))?)
+            }
             (None, Some(_)) => return Err("ssl.keyfile needs ssl.certfile".into()),
             (None, None) => None,
         };
@@ -41,7 +43,7 @@ impl DriverTls {
         Ok(DriverTls { options, identity, authorities })
     }
 
-    /// Returns options that are valid as long as this exists.
+    /// Returns the driver's TLS options. Their file paths are valid only while `self` exists.
     pub fn options(&self) -> Tls {
         let mut options = self.options.clone();
         let path = |file: &File| format!("/proc/self/fd/{}", file.as_raw_fd()).into();
@@ -51,8 +53,8 @@ impl DriverTls {
     }
 }
 
-fn authorities(cacertfile: &Path) -> Result<File, TlsError> {
-    certificates(cacertfile)?;
+fn copy_ca_file_to_memory(cacertfile: &Path) -> Result<File, TlsError> {
+    read_certificates(cacertfile)?;
     let copy = || -> std::io::Result<File> {
         let mut file = File::from(memfd_create("mongo-authorities", MemfdFlags::CLOEXEC)?);
         file.write_all(&std::fs::read(cacertfile)?)?;
@@ -61,7 +63,7 @@ fn authorities(cacertfile: &Path) -> Result<File, TlsError> {
     copy().map_err(|why| TlsError::file(cacertfile, why))
 }
 
-fn identity(certfile: &Path, keyfile: &Path) -> Result<File, TlsError> {
+fn cert_and_key_in_memory(certfile: &Path, keyfile: &Path) -> Result<File, TlsError> {
     let (chain, key) = (certificates_as_text(certfile)?, key_as_text(keyfile, certfile)?);
     let join = || -> std::io::Result<File> {
         let mut file = File::from(memfd_create("mongo-identity", MemfdFlags::CLOEXEC)?);

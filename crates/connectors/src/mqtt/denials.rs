@@ -1,4 +1,4 @@
-//! Tells a forbidden topic from an account that has lost its rights. A broker answers both with `not_authorized` (ADR 0066).
+//! Distinguishes a forbidden topic from an account without any permission. Both get `not_authorized` (ADR 0066).
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher};
@@ -8,47 +8,48 @@ use mqtt::Message;
 use super::outgoing::PublishError;
 
 const TOPICS_MAX: usize = 10_000;
-/// After so many denials in a row the later messages of the batch are no test any more, as it may have no room for them.
+/// After this many consecutive denials, the batch may have no room for later messages that would test the permissions.
 const RUN_MAX: usize = 100;
 
 #[derive(Default)]
-pub(super) struct Denials {
+pub(super) struct DenialTracker {
     /// Hashes of the topics for which the broker has accepted a message.
     allowed: HashSet<u64>,
-    rights: Rights,
-    /// Positions in the present batch: the denied messages with their causes, and the last accepted one.
+    rights: PermissionState,
+    /// The denied messages of the current batch (index and cause), and the index of its last accepted message.
     denied: Vec<(usize, String)>,
     last_accepted: Option<usize>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Rights {
-    /// No message was accepted yet, or an allowed topic was denied since.
+enum PermissionState {
+    /// No message was accepted yet, or a previously allowed topic has been denied since the last accepted message.
     #[default]
     Unknown,
     UnknownAfterLongRun,
     Proven,
 }
 
-impl Denials {
-    pub fn accepted(&mut self, at: usize, message: &Message) {
+impl DenialTracker {
+    pub fn record_accepted(&mut self, at: usize, message: &Message) {
         if self.allowed.len() < TOPICS_MAX {
             self.allowed.insert(topic_hash(message));
         }
-        (self.rights, self.last_accepted) = (Rights::Proven, self.last_accepted.max(Some(at)));
+        (self.rights, self.last_accepted) = (PermissionState::Proven, self.last_accepted.max(Some(at)));
     }
 
-    pub fn denied(&mut self, at: usize, why: String) {
+    pub fn record_denied(&mut self, at: usize, why: String) {
         self.denied.push((at, why));
     }
 
-    /// Leaves the denied messages of the batch refused. A broker that disconnects after a denial would never get a later message.
-    pub fn make_final(&mut self) {
+    /// Keeps the denied messages refused, without a retry: a broker that disconnects after a denial would get no later
+    /// message.
+    pub fn make_denials_final(&mut self) {
         self.denied.clear();
     }
 
-    /// Sets the outcomes of the denied messages of a batch. Without proven rights they are repeated together with newer ones.
-    pub fn settle(&mut self, batch: &[Message], outcomes: &mut [Result<(), PublishError>]) {
+    /// Sets the outcomes of a batch's denied messages. If permissions are in doubt, they are retried with newer messages.
+    pub fn set_denied_outcomes(&mut self, batch: &[Message], outcomes: &mut [Result<(), PublishError>]) {
         let last_accepted = self.last_accepted.take();
         let (passed, last): (Vec<_>, Vec<_>) =
             self.denied.drain(..).partition(|(at, _)| Some(*at) < last_accepted);
@@ -56,20 +57,21 @@ impl Denials {
             self.allowed.remove(&topic_hash(&batch[at]));
             outcomes[at] = Err(PublishError::Refused(why));
         }
-        // Each topic raises this doubt once. The next accepted message shows that only its own right was withdrawn.
+        // A topic puts the account's permissions in doubt only once. The next accepted message shows that only the topic was
+        // revoked.
         for (at, _) in &last {
-            if self.allowed.remove(&topic_hash(&batch[*at])) && self.rights == Rights::Proven {
-                self.rights = Rights::Unknown;
+            if self.allowed.remove(&topic_hash(&batch[*at])) && self.rights == PermissionState::Proven {
+                self.rights = PermissionState::Unknown;
             }
         }
-        if self.rights == Rights::Unknown && last.len() >= RUN_MAX {
-            self.rights = Rights::UnknownAfterLongRun;
+        if self.rights == PermissionState::Unknown && last.len() >= RUN_MAX {
+            self.rights = PermissionState::UnknownAfterLongRun;
         }
         for (at, why) in last {
             outcomes[at] = Err(match self.rights {
-                Rights::Proven => PublishError::Refused(why),
-                Rights::Unknown => PublishError::Failed(why),
-                Rights::UnknownAfterLongRun => PublishError::Denied(why),
+                PermissionState::Proven => PublishError::Refused(why),
+                PermissionState::Unknown => PublishError::Failed(why),
+                PermissionState::UnknownAfterLongRun => PublishError::Denied(why),
             });
         }
     }

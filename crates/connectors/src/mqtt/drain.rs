@@ -1,17 +1,17 @@
 //! Finds out when the broker has sent all messages that it had for this client.
 //!
-//! A broker answers a ping behind the messages that it has queued, except those that wait for its inflight window. So the ping is sent
-//! while no message is unacknowledged, and counts only if no message takes a place in that window meanwhile.
+//! A broker answers a ping after the messages that it has queued, except those that wait for room in its inflight window. So
+//! the ping is sent while no message is unacknowledged, and counts only if no QoS 1 or 2 message arrives meanwhile.
 
 #[derive(Default)]
-pub(super) struct Drain {
-    step: Step,
-    /// Pings without an answer, for whichever reason they were sent.
+pub(super) struct DrainDetector {
+    step: DrainState,
+    /// Number of unanswered pings, including those sent for keep-alive.
     pings: u32,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Step {
+enum DrainState {
     #[default]
     Idle,
     Wanted,
@@ -19,47 +19,47 @@ enum Step {
     Answered,
 }
 
-impl Drain {
+impl DrainDetector {
     pub fn begin(&mut self) {
-        self.step = Step::Wanted;
+        self.step = DrainState::Wanted;
     }
 
     pub fn cancel(&mut self) {
-        self.step = Step::Idle;
+        self.step = DrainState::Idle;
     }
 
-    pub fn connected(&mut self) {
+    pub fn on_connected(&mut self) {
         self.pings = 0;
-        self.note_window_use();
+        self.record_inflight_message();
     }
 
-    pub fn note_window_use(&mut self) {
-        if self.step == Step::Pinged {
-            self.step = Step::Wanted;
+    pub fn record_inflight_message(&mut self) {
+        if self.step == DrainState::Pinged {
+            self.step = DrainState::Wanted;
         }
     }
 
-    /// Returns true if the caller has to send a ping now. No message may be unacknowledged.
-    pub fn takes_ping(&mut self) -> bool {
-        let is_due = self.step == Step::Wanted && self.pings == 0;
+    /// Returns true if the caller must send a ping now. Call it only while no message is unacknowledged.
+    pub fn take_due_ping(&mut self) -> bool {
+        let is_due = self.step == DrainState::Wanted && self.pings == 0;
         if is_due {
-            self.step = Step::Pinged;
+            self.step = DrainState::Pinged;
         }
         is_due
     }
 
-    pub fn note_ping(&mut self) {
+    pub fn record_ping(&mut self) {
         self.pings += 1;
     }
 
-    pub fn note_answer(&mut self) {
+    pub fn record_ping_response(&mut self) {
         self.pings = self.pings.saturating_sub(1);
-        if self.step == Step::Pinged {
-            self.step = Step::Answered;
+        if self.step == DrainState::Pinged {
+            self.step = DrainState::Answered;
         }
     }
 
     pub fn is_answered(&self) -> bool {
-        self.step == Step::Answered
+        self.step == DrainState::Answered
     }
 }

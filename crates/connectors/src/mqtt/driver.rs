@@ -1,4 +1,4 @@
-//! The task of a client: connects, moves bytes for the session, and connects again.
+//! The task of an MQTT client: connects, does the socket I/O for the session, and reconnects.
 
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
@@ -15,35 +15,35 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::options::{Options, Wanted, reason_text};
+use super::options::{DesiredSubscriptions, Options, reason_text};
 use super::outgoing::Outcomes;
-use super::session::{End, Grants, Session};
+use super::session::{DisconnectCause, Session, SubscribeResults};
 use crate::Server;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// The longest pause, unless the broker refuses the login. A connection that lasts so long resets the back-off.
+/// Maximum reconnect delay, unless the broker refuses the CONNECT. A connection that lasts this long resets the back-off.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Time for the exchanges in flight when the client is closed.
+/// Milliseconds that the exchanges in flight get to finish when the client is closed.
 const CLOSE_MS: u64 = 2_000;
 const ABANDONED_EXPIRY_SECS: u32 = 60;
 const READ_BYTES: usize = 16 << 10;
 const CONNACK_BYTES_MAX: usize = 256 << 10;
 
-type Consuming = Pin<Box<dyn Future<Output = ()> + Send>>;
-pub(super) type Job = (Vec<Message>, oneshot::Sender<Outcomes>);
+type ConsumeFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(super) type PublishJob = (Vec<Message>, oneshot::Sender<Outcomes>);
 
 /// The receiver of the messages of a client's subscriptions.
 pub trait Consumer: Send + Sync {
-    /// The client acknowledges the messages when the future ends, and then brings the next ones. It may take any time.
-    fn consume(self: Arc<Self>, messages: Vec<Message>) -> Consuming;
+    /// Handles a batch, and may take any time. When the future ends, the client acknowledges the batch and passes the next.
+    fn consume(self: Arc<Self>, messages: Vec<Message>) -> ConsumeFuture;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// The first attempt has not ended.
+    /// The first connection attempt has not finished yet.
     Connecting,
     /// The broker has answered all subscriptions.
-    Connected(Grants),
+    Connected(SubscribeResults),
     Down(String),
 }
 
@@ -58,11 +58,11 @@ impl Status {
     }
 }
 
-/// The ends of the channels to the handle.
+/// The driver's ends of the channels to the client handle.
 pub(super) struct Channels {
-    pub jobs: mpsc::Receiver<Job>,
+    pub jobs: mpsc::Receiver<PublishJob>,
     pub drains: mpsc::Receiver<oneshot::Sender<()>>,
-    pub wanted: watch::Receiver<Option<Wanted>>,
+    pub wanted: watch::Receiver<Option<DesiredSubscriptions>>,
     pub abandons: Arc<AtomicBool>,
     pub hurry: Arc<Notify>,
     pub status: watch::Sender<Status>,
@@ -73,12 +73,12 @@ pub(super) struct Driver {
     options: Options,
     session: Session,
     channels: Channels,
-    /// For the outcomes of the batch that the session has.
+    /// Reply channel for the outcomes of the batch that the session is sending.
     reply: Option<oneshot::Sender<Outcomes>>,
-    /// For the end of [`super::Client::drained`].
+    /// Reply channel that completes [`super::Client::wait_drained`].
     drained: Option<oneshot::Sender<()>>,
     consumer: Option<Arc<dyn Consumer>>,
-    consuming: Option<Consuming>,
+    consuming: Option<ConsumeFuture>,
     began: Instant,
 }
 
@@ -110,50 +110,52 @@ impl Driver {
 
     pub async fn run(mut self) {
         let (mut pause, hurry) = (PAUSE_MIN, self.channels.hurry.clone());
-        while let Some(greeted) = self.offline(greet(self.server.clone(), self.options.clone())).await {
+        while let Some(greeted) =
+            self.run_while_offline(open_and_send_connect(self.server.clone(), self.options.clone())).await
+        {
             let (began, mut pause_max) = (Instant::now(), PAUSE_MAX);
             let end = match greeted {
-                Err(why) => End::Other(why),
-                Ok((stream, mut input)) => match self.accept(&mut input) {
+                Err(why) => DisconnectCause::Other(why),
+                Ok((stream, mut input)) => match self.handle_connack(&mut input) {
                     Ok(()) => self
                         .serve(stream, input)
                         .await
                         .err()
-                        .unwrap_or_else(|| End::Other("this node has disconnected".into())),
+                        .unwrap_or_else(|| DisconnectCause::Other("this node has disconnected".into())),
                     Err(why) => {
                         pause_max = self.options.reconnect_max;
-                        End::Other(why)
+                        DisconnectCause::Other(why)
                     }
                 },
             };
             let now = self.now();
-            let is_strike = matches!(&end, End::ByBroker(why) if self.session.outgoing.blame(why, now));
-            self.disconnected(&end);
+            let is_strike = matches!(&end, DisconnectCause::ByBroker(why) if self.session.outgoing.handle_broker_close(why, now));
+            self.on_disconnected(&end);
             pause = if is_strike || began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
             pause = pause.min(pause_max).min(self.options.reconnect_max).max(PAUSE_MIN);
-            self.offline(timeout(pause, hurry.notified())).await;
+            self.run_while_offline(timeout(pause, hurry.notified())).await;
         }
     }
 
-    /// Waits for `work` without a connection. `None` if the client is closed first.
-    async fn offline<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    /// Waits for `work` while disconnected, and keeps feeding the consumer. `None` if the client is closed first.
+    async fn run_while_offline<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut wanted) = (pin!(work), self.channels.wanted.clone());
         loop {
             self.feed_consumer();
             tokio::select! {
                 biased;
                 () = async { drop(wanted.wait_for(Option::is_none).await) } => return None,
-                // The handle takes the cause from the status.
+                // Drop the job: the handle then fails it with the error from the connection status.
                 Some(_refused) = self.channels.jobs.recv() => {}
-                () = finish(&mut self.consuming) => self.session.consumed(self.now()),
+                () = await_consumer(&mut self.consuming) => self.session.acknowledge_consumed(self.now()),
                 result = &mut work => return Some(result),
             }
         }
     }
 
-    /// Takes the CONNACK out of the input.
-    fn accept(&mut self, input: &mut Vec<u8>) -> Result<(), String> {
-        let frame = mqtt::frame_of(self.options.version, input, CONNACK_BYTES_MAX).ok().flatten();
+    /// Takes the CONNACK from the input, and starts the session if the broker has accepted the connection.
+    fn handle_connack(&mut self, input: &mut Vec<u8>) -> Result<(), String> {
+        let frame = mqtt::frame_for_version(self.options.version, input, CONNACK_BYTES_MAX).ok().flatten();
         let Some((Ok(Packet::Connack(connack)), length)) =
             frame.map(|frame| (Packet::decode(self.options.version, &frame), frame.length))
         else {
@@ -165,7 +167,7 @@ impl Driver {
                 reason_text(connack.reason.code())
             ));
         }
-        self.session.connected(&self.options, &connack, self.now());
+        self.session.on_connected(&self.options, &connack, self.now());
         self.session.subscribe(
             &self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?,
         );
@@ -174,9 +176,14 @@ impl Driver {
     }
 
     /// Runs a connection until it fails, or the client is closed.
-    async fn serve(&mut self, stream: Box<dyn AsyncStream>, mut input: Vec<u8>) -> Result<(), End> {
+    async fn serve(
+        &mut self,
+        stream: Box<dyn AsyncStream>,
+        mut input: Vec<u8>,
+    ) -> Result<(), DisconnectCause> {
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let broken = |why: std::io::Error| End::ByBroker(format!("the connection has ended: {why}"));
+        let broken =
+            |why: std::io::Error| DisconnectCause::ByBroker(format!("the connection has ended: {why}"));
         let mut close_at = None;
         self.receive(&mut input)?;
         loop {
@@ -189,11 +196,11 @@ impl Driver {
             input.reserve(READ_BYTES);
             tokio::select! {
                 read = reader.read_buf(&mut input), if self.session.wants_input() => match read.map_err(broken)? {
-                    0 => return Err(End::ByBroker("the broker has closed the connection".into())),
+                    0 => return Err(DisconnectCause::ByBroker("the broker has closed the connection".into())),
                     _ => self.receive(&mut input)?,
                 },
-                bytes = write(&mut writer, &self.session.out) => self.session.written(bytes.map_err(broken)?, self.now()),
-                () = finish(&mut self.consuming) => self.session.consumed(self.now()),
+                bytes = write(&mut writer, &self.session.out) => self.session.on_bytes_written(bytes.map_err(broken)?, self.now()),
+                () = await_consumer(&mut self.consuming) => self.session.acknowledge_consumed(self.now()),
                 Some((batch, reply)) = self.channels.jobs.recv(), if self.reply.is_none() && close_at.is_none() => {
                     self.session.outgoing.begin(batch);
                     self.reply = Some(reply);
@@ -229,7 +236,7 @@ impl Driver {
         Ok(())
     }
 
-    fn receive(&mut self, input: &mut Vec<u8>) -> Result<(), End> {
+    fn receive(&mut self, input: &mut Vec<u8>) -> Result<(), DisconnectCause> {
         let used = self.session.receive(input, self.now(), Clock::epoch())?;
         input.drain(..used);
         if input.is_empty() {
@@ -238,7 +245,7 @@ impl Driver {
         Ok(())
     }
 
-    fn advance(&mut self) -> Result<(), End> {
+    fn advance(&mut self) -> Result<(), DisconnectCause> {
         if self.drained.take_if(|reply| reply.is_closed()).is_some() {
             self.session.drain.cancel();
         }
@@ -248,19 +255,19 @@ impl Driver {
         {
             let _ = reply.send(());
         }
-        if let Some(grants) = self.session.take_grants() {
+        if let Some(grants) = self.session.take_subscribe_results() {
             self.channels.status.send_replace(Status::Connected(grants));
         }
         if self.session.out.is_empty()
-            && let Some(outcomes) = self.session.outgoing.finish()
+            && let Some(outcomes) = self.session.outgoing.take_outcomes()
         {
-            self.answer(outcomes);
+            self.send_outcomes(outcomes);
         }
         self.feed_consumer();
         Ok(())
     }
 
-    fn answer(&mut self, outcomes: Outcomes) {
+    fn send_outcomes(&mut self, outcomes: Outcomes) {
         if let Some(reply) = self.reply.take() {
             // The receiver is gone if the caller has given up.
             let _ = reply.send(outcomes);
@@ -268,7 +275,7 @@ impl Driver {
     }
 
     fn feed_consumer(&mut self) {
-        if let Some(messages) = self.session.incoming.take() {
+        if let Some(messages) = self.session.incoming.take_batch() {
             self.consuming = Some(match self.consumer.clone() {
                 Some(consumer) => consumer.consume(messages),
                 None => Box::pin(async {}),
@@ -276,33 +283,39 @@ impl Driver {
         }
     }
 
-    fn disconnected(&mut self, (End::ByBroker(why) | End::Other(why)): &End) {
+    fn on_disconnected(
+        &mut self,
+        (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)): &DisconnectCause,
+    ) {
         let why = format!("{}: {why}", self.server.address);
         let outcomes = self.session.outgoing.abort(&why);
-        self.session.incoming.disconnected();
+        self.session.incoming.on_disconnected();
         self.channels.status.send_replace(Status::Down(why));
-        self.answer(outcomes);
+        self.send_outcomes(outcomes);
     }
 }
 
 /// Connects, sends the CONNECT, and reads until the first packet is complete or invalid.
-async fn greet(server: Server, options: Options) -> Result<(Box<dyn AsyncStream>, Vec<u8>), String> {
+async fn open_and_send_connect(
+    server: Server,
+    options: Options,
+) -> Result<(Box<dyn AsyncStream>, Vec<u8>), String> {
     let greeting = async {
-        let mut stream = server.encrypt(server.connect().await?).await?;
+        let mut stream = server.upgrade_to_tls(server.connect().await?).await?;
         let (mut connect, mut input) = (Vec::new(), Vec::new());
         options.encode_connect(&mut connect);
         stream.write_all(&connect).await.and(stream.flush().await).map_err(|why| why.to_string())?;
-        while mqtt::frame_of(options.version, &input, CONNACK_BYTES_MAX) == Ok(None) {
+        while mqtt::frame_for_version(options.version, &input, CONNACK_BYTES_MAX) == Ok(None) {
             if stream.read_buf(&mut input).await.map_err(|why| why.to_string())? == 0 {
                 return Err("the broker has closed the connection without a CONNACK".into());
             }
         }
         Ok((stream, input))
     };
-    server.limits.connecting(greeting).await
+    server.limits.with_connect_timeout(greeting).await
 }
 
-/// Writes some bytes. Without any it flushes the buffer of TLS, and ends only with an error.
+/// Writes some of `bytes`. If `bytes` is empty, flushes the TLS buffer and then completes only with an error.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> std::io::Result<usize> {
     if bytes.is_empty() {
         writer.flush().await?;
@@ -311,8 +324,8 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> std::io:
     writer.write(bytes).await
 }
 
-/// Waits until the future ends, and removes it. Without one it waits for ever.
-async fn finish(slot: &mut Option<Consuming>) {
+/// Waits until the future in `slot` completes, and clears the slot. Never completes if the slot is empty.
+async fn await_consumer(slot: &mut Option<ConsumeFuture>) {
     poll_fn(|cx| slot.as_mut().map_or(Poll::Pending, |future| future.as_mut().poll(cx))).await;
     *slot = None;
 }

@@ -1,5 +1,6 @@
-//! Subscription identifiers that describe their filters. With the topic of a message, any node can tell the filter that has brought
-//! it, although MQTT cannot list the subscriptions of a session (ADR 0044). The broker stores them, so the layout must not change:
+//! Subscription identifiers that encode their filters. From an identifier and a message's topic, any node can rebuild the
+//! filter, although MQTT cannot list a session's subscriptions (ADR 0044). The broker stores them, so the layout must not
+//! change:
 //!
 //! ```text
 //! bits 27–16: a checksum of the filter    bits 15–1: a 1, then for each level whether it is `+`    bit 0: `#` follows
@@ -11,14 +12,14 @@ use std::hash::{BuildHasher, RandomState};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, MessageRef};
 
-/// A filter with more levels before its `#` has no identifier.
+/// Maximum number of levels before `#` in a filter that gets a subscription identifier.
 pub const IDENTIFIED_LEVELS_MAX: usize = 14;
-/// A message is remembered for one to two periods. A period also ends with so many different messages.
+/// Length of a deduplication period, in milliseconds and in distinct messages. A message is remembered for 1 to 2 periods.
 const PERIOD_MS: u64 = 4_000;
 const PERIOD_MESSAGES_MAX: usize = 14_000;
 
-/// `None` for a shared filter, and for one with too many levels.
-pub(super) fn identifier(filter: &str) -> Option<u32> {
+/// Returns the subscription identifier for a filter; `None` for a shared filter, or a filter with too many levels.
+pub(super) fn identifier_for_filter(filter: &str) -> Option<u32> {
     let levels = filter.split('/').filter(|level| *level != "#");
     let is_plain = matches!(ParsedFilter::parse(filter, None)?, ParsedFilter::Plain(_));
     (is_plain && levels.clone().count() <= IDENTIFIED_LEVELS_MAX).then(|| {
@@ -27,8 +28,8 @@ pub(super) fn identifier(filter: &str) -> Option<u32> {
     })
 }
 
-/// The inverse of [`identifier`]. `None` if the broker has rewritten the filter, or another program has subscribed it.
-pub(super) fn filter_of(identifier: u32, topic: &str) -> Option<String> {
+/// The inverse of [`identifier_for_filter`]. `None` if the broker has rewritten the filter, or another program subscribed.
+pub(super) fn filter_from_identifier(identifier: u32, topic: &str) -> Option<String> {
     let (shape, mut filter) = ((identifier & 0xffff) >> 1, String::with_capacity(topic.len() + 2));
     for (bit, level) in (0..shape.checked_ilog2()?).rev().zip(topic.split('/')) {
         filter.extend([if shape >> bit & 1 == 1 { "+" } else { level }, "/"]);
@@ -41,24 +42,24 @@ pub(super) fn filter_of(identifier: u32, topic: &str) -> Option<String> {
     (checksum(&filter) == identifier >> 16 && mqtt::topic::valid_filter(&filter, None)).then_some(filter)
 }
 
-/// Twelve bits of FNV-1a.
+/// Returns 12 bits of the filter's FNV-1a hash.
 fn checksum(filter: &str) -> u32 {
     let hash =
         filter.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     (hash ^ hash >> 16) & 0xfff
 }
 
-/// Recognises the copies that a broker sends for overlapping filters. An equal message through the same filter is a new one.
+/// Detects duplicates that a broker sends for overlapping filters. An equal message through the same filter counts as new.
 #[derive(Default)]
-pub(super) struct Copies {
-    /// By the hash of a message: the identifiers that its last publication has come with.
+pub(super) struct OverlapDeduplicator {
+    /// For each message hash, the subscription identifiers with which the latest such message has arrived.
     current: HashMap<u64, Vec<u32>>,
     previous: HashMap<u64, Vec<u32>>,
     began: Epoch,
     hasher: RandomState,
 }
 
-impl Copies {
+impl OverlapDeduplicator {
     pub fn is_copy(&mut self, message: &MessageRef<'_>, identifiers: Vec<u32>) -> bool {
         let age = message.created.0.abs_diff(self.began.0);
         if age >= PERIOD_MS || self.current.len() >= PERIOD_MESSAGES_MAX {
@@ -80,7 +81,7 @@ impl Copies {
         is_copy
     }
 
-    /// Forgets the messages of subscriptions that end, as the next equal message comes through the remaining filters alone.
+    /// Forgets the messages of ended subscriptions, so that an equal message through the remaining filters counts as new.
     pub fn forget(&mut self, ended: &BTreeSet<u32>) {
         for period in [&mut self.current, &mut self.previous].into_iter().filter(|_| !ended.is_empty()) {
             period.retain(|_, seen| !seen.iter().any(|identifier| ended.contains(identifier)));
@@ -98,13 +99,16 @@ mod tests {
         let cases =
             [("#", "a/b"), ("a/#", "a"), ("a/+/c", "a/b/c"), ("+/", "/"), ("/", "/"), ("$x/+/#", "$x/b/c/d")];
         for (filter, topic) in cases.into_iter().chain([(&*deep, &*deep.replace('+', "x"))]) {
-            let identifier = identifier(filter).unwrap();
+            let identifier = identifier_for_filter(filter).unwrap();
             assert!((1..1 << 28).contains(&identifier));
-            assert_eq!(filter_of(identifier, topic).as_deref(), Some(filter));
+            assert_eq!(filter_from_identifier(identifier, topic).as_deref(), Some(filter));
         }
-        assert_eq!((identifier("$share/g/a"), identifier(&format!("{deep}/x"))), (None, None));
         assert_eq!(
-            [0, 1, 7, identifier("old/+").unwrap()].map(|it| filter_of(it, "new/x")),
+            (identifier_for_filter("$share/g/a"), identifier_for_filter(&format!("{deep}/x"))),
+            (None, None)
+        );
+        assert_eq!(
+            [0, 1, 7, identifier_for_filter("old/+").unwrap()].map(|it| filter_from_identifier(it, "new/x")),
             [const { None }; 4]
         );
     }

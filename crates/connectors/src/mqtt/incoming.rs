@@ -1,4 +1,4 @@
-//! Messages from the broker. They wait here for the consumer, and are acknowledged after it, in their order.
+//! Messages from the remote broker. They are queued for the consumer, and acknowledged in order after it has handled them.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,41 +7,41 @@ use mqtt::message::is_forwarded;
 use mqtt::packet::{Ack, AckKind, Publish};
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, Reason, Version};
 
-use super::identifiers::Copies;
+use super::identifiers::OverlapDeduplicator;
 use super::options::Options;
 
-/// The socket is not read while so many bytes wait.
+/// Maximum number of queued bytes. At this limit the socket is no longer read (back-pressure).
 const WAITING_BYTES_MAX: usize = 8 << 20;
 const BATCH_MAX: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Incoming {
-    waiting: VecDeque<Entry>,
+pub(super) struct IncomingQueue {
+    waiting: VecDeque<IncomingEntry>,
     bytes: usize,
-    /// The consumer has the messages of so many entries at the front.
+    /// Number of entries at the front of the queue whose messages the consumer is handling.
     taken: usize,
-    /// Identifiers of QoS 2 between PUBLISH and PUBREL.
+    /// Packet identifiers of QoS 2 messages whose PUBREL has not arrived yet.
     unreleased: BTreeSet<u16>,
     /// See [`Options::is_source`].
     is_source: bool,
-    pub copies: Copies,
+    pub copies: OverlapDeduplicator,
 }
 
-struct Entry {
+struct IncomingEntry {
     /// `None` for a duplicate, and for a message that is too large.
     message: Option<Message>,
     ack: Option<(AckKind, u16)>,
 }
 
-impl Entry {
+impl IncomingEntry {
     fn bytes(&self) -> usize {
-        size_of::<Entry>() + self.message.as_ref().map_or(0, |message| message.as_bytes().len())
+        size_of::<IncomingEntry>() + self.message.as_ref().map_or(0, |message| message.as_bytes().len())
     }
 }
 
-impl Incoming {
-    pub fn new(options: &Options) -> Incoming {
-        Incoming { is_source: options.is_source, ..Incoming::default() }
+impl IncomingQueue {
+    pub fn new(options: &Options) -> IncomingQueue {
+        IncomingQueue { is_source: options.is_source, ..IncomingQueue::default() }
     }
 
     pub fn is_full(&self) -> bool {
@@ -52,8 +52,8 @@ impl Incoming {
         self.waiting.is_empty()
     }
 
-    /// True if no message has a place in the inflight window of the broker.
-    pub fn is_settled(&self) -> bool {
+    /// True if no received message still occupies the broker's inflight window.
+    pub fn is_all_acknowledged(&self) -> bool {
         self.is_empty() && self.unreleased.is_empty()
     }
 
@@ -78,7 +78,8 @@ impl Incoming {
         }
         let properties = Properties::trusted(&forwarded);
         let message = MessageRef { topic, payload, properties, qos, retain, created, expiry, publisher: b"" };
-        // Another node may have completed an exchange that this one has begun.
+        // Another node may have completed a QoS 2 exchange that this node began, so a source trusts a PUBLISH without DUP as
+        // new.
         let is_new =
             qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id) || (self.is_source && !packet.dup);
         let is_new = is_new && (identifiers.is_empty() || !self.copies.is_copy(&message, identifiers));
@@ -86,8 +87,8 @@ impl Incoming {
         Ok(())
     }
 
-    /// Acknowledges a PUBLISH by its first bytes alone, so that the broker does not repeat it for ever. Returns its topic.
-    pub fn skip<'a>(&mut self, head: &'a [u8]) -> Result<&'a str, Reason> {
+    /// Acknowledges an oversized PUBLISH from its header alone, so that the broker stops resending it. Returns its topic.
+    pub fn skip_oversized<'a>(&mut self, head: &'a [u8]) -> Result<&'a str, Reason> {
         let mut reader = Reader::new(head);
         let qos = QoS::from_bits(reader.u8()? >> 1 & 3).ok_or(Reason::MalformedPacket)?;
         let (_length, topic, packet_id) = (reader.varint()?, reader.string()?, reader.u16()?);
@@ -97,26 +98,26 @@ impl Incoming {
 
     fn push(&mut self, message: Option<Message>, qos: QoS, id: u16) {
         let kind = if qos == QoS::ExactlyOnce { AckKind::Pubrec } else { AckKind::Puback };
-        let entry = Entry { message, ack: (qos > QoS::AtMostOnce).then_some((kind, id)) };
+        let entry = IncomingEntry { message, ack: (qos > QoS::AtMostOnce).then_some((kind, id)) };
         self.bytes += entry.bytes();
         self.waiting.push_back(entry);
     }
 
-    pub fn release(&mut self, id: u16, version: Version, out: &mut Vec<u8>) {
+    pub fn handle_pubrel(&mut self, id: u16, version: Version, out: &mut Vec<u8>) {
         self.unreleased.remove(&id);
         Ack::new(AckKind::Pubcomp, id, Reason::Success).encode(version, out);
     }
 
-    /// The next messages for the consumer, unless it still has some.
-    pub fn take(&mut self) -> Option<Vec<Message>> {
+    /// Returns the next batch for the consumer; `None` if the queue is empty or the consumer is still busy.
+    pub fn take_batch(&mut self) -> Option<Vec<Message>> {
         (self.taken == 0 && !self.is_empty()).then(|| {
             self.taken = self.waiting.len().min(BATCH_MAX);
             self.waiting.range(..self.taken).filter_map(|entry| entry.message.clone()).collect()
         })
     }
 
-    /// Acknowledges the messages of the last [`Incoming::take`].
-    pub fn consumed(&mut self, version: Version, out: &mut Vec<u8>) {
+    /// Acknowledges the messages of the last [`IncomingQueue::take_batch`].
+    pub fn acknowledge_batch(&mut self, version: Version, out: &mut Vec<u8>) {
         for entry in self.waiting.drain(..std::mem::take(&mut self.taken)) {
             self.bytes -= entry.bytes();
             if let Some((kind, id)) = entry.ack {
@@ -125,8 +126,8 @@ impl Incoming {
         }
     }
 
-    /// The messages stay for the consumer. On the next connection their identifiers may be those of others.
-    pub fn disconnected(&mut self) {
+    /// Keeps the queued messages, but drops their acknowledgements: the next connection may reuse their packet identifiers.
+    pub fn on_disconnected(&mut self) {
         self.waiting.iter_mut().for_each(|entry| entry.ack = None);
     }
 }

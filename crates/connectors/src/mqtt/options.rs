@@ -8,15 +8,15 @@ use mqtt::codec::PACKET_BYTES_MAX;
 use mqtt::packet::{Connect, SubscriptionOptions};
 use mqtt::{Properties, Property, QoS, Reason, Version};
 
-/// Unacknowledged messages that a broker of 5.0 may send.
+/// The client's Receive Maximum: the number of unacknowledged messages that an MQTT 5.0 broker may send.
 const RECEIVE_MAX: u16 = 1_024;
 
-/// The options of each filter. Before 5.0 only the QoS counts.
+/// The subscription options of each filter. Before MQTT 5.0 only the QoS is used.
 pub type Subscriptions = BTreeMap<String, SubscriptionOptions>;
 
 /// The subscriptions that the handle asks for.
 #[derive(Clone, Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredSubscriptions {
     pub subscriptions: Subscriptions,
     pub former: BTreeSet<String>,
     pub removes_strays: bool,
@@ -30,13 +30,14 @@ pub struct Options {
     pub username: String,
     pub password: Secret,
     pub clean_start: bool,
-    /// Of a session of 5.0 without `clean_start`.
+    /// The Session Expiry Interval. Used only with MQTT 5.0 and without `clean_start`.
     pub session_expiry: Duration,
-    /// Several nodes take turns in the session. With 5.0 the subscriptions have identifiers, and overlapping filters give one copy.
+    /// True if several nodes take turns using the session. With 5.0, subscription identifiers then remove duplicates of
+    /// overlaps.
     pub is_source: bool,
-    /// Sets the top bit of the protocol level. 5.0 has subscription options for that purpose.
+    /// Sets the bridge bit, the top bit of the protocol level. MQTT 5.0 uses subscription options instead.
     pub bridge_mode: bool,
-    /// Zero sends no pings.
+    /// The keep-alive interval; zero disables pings.
     pub keep_alive: Duration,
     pub inflight_max: u16,
     /// The longest pause between two attempts to connect.
@@ -89,7 +90,7 @@ impl Options {
     }
 }
 
-/// The rules of one connection: the options, lowered by the CONNACK.
+/// The limits of one connection: the client's options, lowered by the properties of the CONNACK.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub version: Version,
@@ -128,7 +129,7 @@ impl Limits {
     }
 }
 
-/// A reason code for people, such as `not_authorized (0x87)`.
+/// Formats a reason code for people, such as `not_authorized (0x87)`.
 pub(super) fn reason_text(code: u8) -> String {
     format!("{} ({code:#04x})", Reason::from_code(code).map_or("unknown", Reason::name))
 }

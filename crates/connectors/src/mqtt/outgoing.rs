@@ -1,57 +1,58 @@
-//! Messages to the broker: the window, the outcomes of one batch, and the search for a message that ends each connection.
+//! Messages to the remote broker: the inflight window, the outcomes of a batch, and the detection of poison messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mqtt::packet::{Ack, AckKind, ForwardedPublish};
 use mqtt::{Epoch, Message, Now, QoS, Reason, Version};
 
-use super::denials::Denials;
+use super::denials::DenialTracker;
 use super::options::{Limits, reason_text};
 
-/// No further message is encoded while so many bytes wait for the socket.
+/// High watermark of the output buffer: at this size no further message is encoded.
 const OUTPUT_BYTES_HIGH: usize = 256 << 10;
-/// Packet identifiers above this one are those of SUBSCRIBE and UNSUBSCRIBE.
+/// Highest packet identifier for PUBLISH. Higher identifiers are reserved for SUBSCRIBE and UNSUBSCRIBE.
 pub(super) const MESSAGE_ID_MAX: u16 = 60_000;
-/// A *strike*: the broker has answered a ping, got one message, and closed the connection within this time.
+/// A message gets a *strike* if the broker answers a ping, receives only this message, and disconnects within this time.
 const STRIKE_MS: u64 = 2_000;
 const STRIKES_MAX: u8 = 3;
-/// Window of QoS 2 before 5.0, where a broker cannot announce its limit. The default of Mosquitto is 20.
+/// Inflight window for QoS 2 before MQTT 5.0, where a broker cannot announce its limit. Mosquitto's default is 20.
 const OLD_QOS2_WINDOW: u16 = 16;
 
-/// The reason why the broker does not have a message.
+/// The reason why a message was not published at the remote broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PublishError {
     /// Another attempt may succeed. The broker may also have the message already.
     Failed(String),
     /// The account may lack its rights for all topics.
     Denied(String),
-    /// The broker will never take it.
+    /// The broker will never accept this message.
     Refused(String),
 }
 
 pub(super) type Outcomes = Vec<Result<(), PublishError>>;
 
 #[derive(Default)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingBatch {
     batch: Vec<Message>,
-    /// One for each message that was started. It is `Ok` while the message is in flight.
+    /// One outcome for each message whose sending has started. The outcome is `Ok` while the message is in flight.
     outcomes: Outcomes,
-    /// By packet identifier: the position in the batch, and the packet that it waits for.
+    /// For each packet identifier: the message's index in the batch, and the acknowledgement that it waits for.
     inflight: BTreeMap<u16, (usize, AckKind)>,
-    /// QoS 2 exchanges of an earlier connection. Each goes on when the caller repeats its message, which so arrives once.
+    /// Unfinished QoS 2 exchanges of an earlier connection. Each resumes when its message is retried, to avoid a duplicate.
     interrupted: Vec<(u16, Message, AckKind)>,
     last_id: u16,
-    /// So many messages go one by one, as one of them may have ended the last connection.
+    /// Number of messages to send one at a time, because one of them may have made the broker close the last connection.
     probes: usize,
     suspect: Option<(Message, u8)>,
     last_start: Now,
-    denials: Denials,
+    denials: DenialTracker,
 }
 
-impl Outgoing {
-    /// A random start avoids the identifiers that a persistent session still has from before a restart of the node.
-    pub fn new(last_id: u16) -> Outgoing {
-        Outgoing { last_id, ..Outgoing::default() }
+impl OutgoingBatch {
+    /// `last_id` should be random, to avoid packet identifiers that a persistent session still has from before a node
+    /// restart.
+    pub fn new(last_id: u16) -> OutgoingBatch {
+        OutgoingBatch { last_id, ..OutgoingBatch::default() }
     }
 
     pub fn begin(&mut self, batch: Vec<Message>) {
@@ -71,12 +72,12 @@ impl Outgoing {
     }
 
     /// Encodes messages while the window and the output have capacity.
-    pub fn fill(&mut self, limits: &Limits, now: Now, epoch: Epoch, out: &mut Vec<u8>) {
+    pub fn encode_pending(&mut self, limits: &Limits, now: Now, epoch: Epoch, out: &mut Vec<u8>) {
         while out.len() < OUTPUT_BYTES_HIGH
             && let Some(message) = self.batch.get(self.outcomes.len()).cloned()
             && self.inflight.len() < self.window(&message, limits).into()
         {
-            let outcome = self.start(&message, limits, epoch, out);
+            let outcome = self.start_publish(&message, limits, epoch, out);
             self.outcomes.push(outcome.map_err(PublishError::Refused));
             self.last_start = now;
         }
@@ -90,7 +91,7 @@ impl Outgoing {
         }
     }
 
-    fn start(
+    fn start_publish(
         &mut self,
         owned: &Message,
         limits: &Limits,
@@ -111,17 +112,17 @@ impl Outgoing {
         if message.is_expired(epoch) {
             return Err("the message has expired".into());
         }
-        if packet.bytes(version) > limits.packet_bytes_max as usize {
+        if packet.encoded_len(version) > limits.packet_bytes_max as usize {
             return Err(format!("the broker takes packets of at most {} bytes", limits.packet_bytes_max));
         }
         if packet.qos > QoS::AtMostOnce {
             let is_qos2 = packet.qos == QoS::ExactlyOnce;
-            let resumed = is_qos2.then(|| self.resume(owned, version, out)).flatten();
+            let resumed = is_qos2.then(|| self.take_interrupted(owned, version, out)).flatten();
             let first = if is_qos2 { AckKind::Pubrec } else { AckKind::Puback };
             let (id, awaited) = resumed.unwrap_or_else(|| (self.next_id(), first));
             self.inflight.insert(id, (self.outcomes.len(), awaited));
             if awaited == AckKind::Pubcomp {
-                release(id, version, out);
+                encode_pubrel(id, version, out);
                 return Ok(());
             }
             (packet.packet_id, packet.dup) = (id, resumed.is_some());
@@ -131,10 +132,16 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Takes the interrupted exchange of a message. A new message shows that the caller has given up the others.
-    fn resume(&mut self, message: &Message, version: Version, out: &mut Vec<u8>) -> Option<(u16, AckKind)> {
+    /// Takes the interrupted QoS 2 exchange of a message. If it has none, the caller has given up the others: they are
+    /// released.
+    fn take_interrupted(
+        &mut self,
+        message: &Message,
+        version: Version,
+        out: &mut Vec<u8>,
+    ) -> Option<(u16, AckKind)> {
         let Some(at) = self.interrupted.iter().position(|(_, earlier, _)| earlier == message) else {
-            self.interrupted.drain(..).for_each(|(id, ..)| release(id, version, out));
+            self.interrupted.drain(..).for_each(|(id, ..)| encode_pubrel(id, version, out));
             return None;
         };
         let (id, _, awaited) = self.interrupted.remove(at);
@@ -152,8 +159,8 @@ impl Outgoing {
         }
     }
 
-    /// Takes a PUBACK, PUBREC or PUBCOMP. Returns false if no message waits for it.
-    pub fn acknowledged(
+    /// Handles a PUBACK, PUBREC or PUBCOMP. Returns false if no message is waiting for it.
+    pub fn handle_ack(
         &mut self,
         kind: AckKind,
         id: u16,
@@ -164,7 +171,7 @@ impl Outgoing {
         let Some((at, awaited)) = self.inflight.get_mut(&id).filter(|(_, awaited)| *awaited == kind) else {
             // Mosquitto repeats the PUBREC of an exchange that this node has forgotten in a restart.
             if kind == AckKind::Pubrec && self.interrupted.iter().all(|(other, ..)| *other != id) {
-                release(id, version, out);
+                encode_pubrel(id, version, out);
             }
             return false;
         };
@@ -172,7 +179,7 @@ impl Outgoing {
         if code >= 0x80 && kind != AckKind::Pubcomp {
             let why = format!("the broker has answered {}", reason_text(code));
             if Reason::from_code(code) == Some(Reason::NotAuthorized) {
-                self.denials.denied(*at, why.clone());
+                self.denials.record_denied(*at, why.clone());
             }
             self.outcomes[*at] = Err(match Reason::from_code(code) {
                 Some(Reason::QuotaExceeded | Reason::PacketIdInUse | Reason::ReceiveMaximumExceeded) => {
@@ -182,10 +189,10 @@ impl Outgoing {
             });
         } else if kind == AckKind::Pubrec {
             *awaited = AckKind::Pubcomp;
-            release(id, version, out);
+            encode_pubrel(id, version, out);
             return true;
         } else if version.is_v5() {
-            self.denials.accepted(*at, &self.batch[*at]);
+            self.denials.record_accepted(*at, &self.batch[*at]);
         }
         self.suspect.take_if(|(suspect, _)| *suspect == self.batch[*at]);
         self.inflight.remove(&id);
@@ -193,17 +200,18 @@ impl Outgoing {
         true
     }
 
-    /// Takes the outcomes, if all are known.
-    pub fn finish(&mut self) -> Option<Outcomes> {
+    /// Takes the outcomes of the batch, if all are known.
+    pub fn take_outcomes(&mut self) -> Option<Outcomes> {
         (self.inflight.is_empty() && self.outcomes.len() == self.batch.len()).then(|| {
-            self.denials.settle(&std::mem::take(&mut self.batch), &mut self.outcomes);
+            self.denials.set_denied_outcomes(&std::mem::take(&mut self.batch), &mut self.outcomes);
             std::mem::take(&mut self.outcomes)
         })
     }
 
-    /// The broker has closed the connection. Before 5.0 it has no other way to refuse a message. Returns true for a strike.
-    pub fn blame(&mut self, why: &str, now: Now) -> bool {
-        self.denials.make_final();
+    /// Handles a close by the broker, its only way to refuse a message before 5.0. Returns true if one message is the
+    /// suspect.
+    pub fn handle_broker_close(&mut self, why: &str, now: Now) -> bool {
+        self.denials.make_denials_final();
         let is_strike = self.is_probing() && now.since(self.last_start) <= STRIKE_MS;
         self.probes = self.probes.max(self.inflight.len());
         let Some(&(at, _)) = self.inflight.values().next().filter(|_| is_strike) else { return false };
@@ -219,8 +227,8 @@ impl Outgoing {
         true
     }
 
-    /// The time for an answer is over. Refuses the messages that the broker has passed over, as it has to acknowledge those of one QoS
-    /// in their order [MQTT-4.6.0-2].
+    /// Handles a timeout: marks the messages that the broker has skipped as refused, because a broker must acknowledge the
+    /// messages of one QoS in order [MQTT-4.6.0-2].
     pub fn refuse_ignored(&mut self) {
         let open = BTreeSet::from_iter(self.inflight.values().map(|(at, _)| *at));
         let qos = |at: usize| self.batch[at].view().qos;
@@ -239,7 +247,7 @@ impl Outgoing {
         });
     }
 
-    /// Ends the batch together with its connection.
+    /// Ends the batch because its connection has ended. All unfinished messages fail.
     pub fn abort(&mut self, why: &str) -> Outcomes {
         let failed = Err(PublishError::Failed(why.to_owned()));
         for (id, (at, awaited)) in std::mem::take(&mut self.inflight) {
@@ -249,10 +257,10 @@ impl Outgoing {
             }
         }
         self.outcomes.resize(self.batch.len(), failed);
-        self.finish().unwrap_or_default()
+        self.take_outcomes().unwrap_or_default()
     }
 }
 
-fn release(id: u16, version: Version, out: &mut Vec<u8>) {
+fn encode_pubrel(id: u16, version: Version, out: &mut Vec<u8>) {
     Ack::new(AckKind::Pubrel, id, Reason::Success).encode(version, out);
 }

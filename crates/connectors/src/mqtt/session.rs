@@ -8,94 +8,95 @@ use mqtt::packet::{
 };
 use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Property, QoS, Reason};
 
-use super::drain::Drain;
-use super::identifiers::{filter_of, identifier};
-use super::incoming::Incoming;
-use super::options::{Limits, Options, Subscriptions, Wanted, reason_text};
-use super::outgoing::{MESSAGE_ID_MAX, Outgoing};
+use super::drain::DrainDetector;
+use super::identifiers::{filter_from_identifier, identifier_for_filter};
+use super::incoming::IncomingQueue;
+use super::options::{DesiredSubscriptions, Limits, Options, Subscriptions, reason_text};
+use super::outgoing::{MESSAGE_ID_MAX, OutgoingBatch};
 
-/// A larger PUBLISH is skipped, and any other such packet ends the connection.
+/// Maximum size of an incoming packet. A larger PUBLISH is skipped, and any other larger packet ends the connection.
 pub(super) const PACKET_BYTES_MAX: usize = 32 << 20;
-/// The longest start of a PUBLISH up to its packet identifier.
+/// Maximum length of a PUBLISH up to the end of its packet identifier.
 const HEAD_BYTES_MAX: usize = 5 + 2 + 65_535 + 2;
-/// A broker that sends and does not read is not read either, when so many bytes of answers wait.
+/// Maximum number of bytes of unsent acknowledgements. At this limit the client stops reading from the broker.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Changes of subscriptions in flight. The acknowledgements of messages wait behind them at a slow broker.
+/// Maximum number of subscription changes in flight. At a slow broker they delay the acknowledgements of messages.
 const CHANGES_MAX: usize = 256;
 
-/// The answer to each subscription: the reason if it was refused.
-pub type Grants = BTreeMap<String, Result<(), String>>;
+/// The broker's answer for each subscribed filter: `Ok`, or the reason why it was refused.
+pub type SubscribeResults = BTreeMap<String, Result<(), String>>;
 
 /// The end of a connection, with its cause.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum End {
-    /// The broker has closed it, perhaps because of a message.
+pub(super) enum DisconnectCause {
+    /// The broker has closed the connection, perhaps because of a message.
     ByBroker(String),
     Other(String),
 }
 
-impl From<Reason> for End {
-    fn from(reason: Reason) -> End {
-        End::Other(format!("the broker has sent an invalid packet: {}", reason.name()))
+impl From<Reason> for DisconnectCause {
+    fn from(reason: Reason) -> DisconnectCause {
+        DisconnectCause::Other(format!("the broker has sent an invalid packet: {}", reason.name()))
     }
 }
 
 pub(super) struct Session {
-    pub outgoing: Outgoing,
-    pub incoming: Incoming,
-    pub drain: Drain,
+    pub outgoing: OutgoingBatch,
+    pub incoming: IncomingQueue,
+    pub drain: DrainDetector,
     pub limits: Limits,
     /// Bytes for the socket.
     pub out: Vec<u8>,
     answer_ms: u64,
     /// The subscriptions that the broker may have.
     subscribed: Subscriptions,
-    /// The former filters that were added to them.
+    /// The filters left by an earlier client that have already been added to `subscribed`.
     former: BTreeSet<String>,
     removes_strays: bool,
-    conn: Conn,
+    conn: ConnectionState,
 }
 
 /// The state that ends with a connection.
 #[derive(Default)]
-struct Conn {
+struct ConnectionState {
     /// Changes of subscriptions that are not sent yet; `None` unsubscribes.
     changes: BTreeMap<String, Option<SubscriptionOptions>>,
     /// The filters of the changes in flight, by packet identifier.
     requests: BTreeMap<u16, String>,
-    grants: Grants,
+    grants: SubscribeResults,
     has_new_grants: bool,
     /// Bytes of a large packet that are still to be discarded.
     skipping: usize,
-    /// Bytes of the answers in `out`.
+    /// Number of bytes in `out` that are acknowledgements.
     answer_bytes: usize,
     last_ping: Now,
-    /// While a ping is unanswered: the last sign of life.
+    /// While a ping is unanswered: the time of the broker's last sign of life.
     pinged: Option<Now>,
-    /// While any other answer is due: the last progress.
+    /// While any other answer is outstanding: the time of the last progress.
     waiting: Option<Now>,
 }
 
 impl Session {
     pub fn new(options: &Options, answer_ms: u64, random: u16) -> Session {
         Session {
-            outgoing: Outgoing::new(random),
-            incoming: Incoming::new(options),
-            drain: Drain::default(),
+            outgoing: OutgoingBatch::new(random),
+            incoming: IncomingQueue::new(options),
+            drain: DrainDetector::default(),
             limits: Limits::new(options, Properties::NONE),
             out: Vec::new(),
             answer_ms,
             subscribed: Subscriptions::new(),
             former: BTreeSet::new(),
             removes_strays: false,
-            conn: Conn::default(),
+            conn: ConnectionState::default(),
         }
     }
 
-    pub fn connected(&mut self, options: &Options, connack: &Connack<'_>, now: Now) {
+    pub fn on_connected(&mut self, options: &Options, connack: &Connack<'_>, now: Now) {
         self.limits = Limits::new(options, connack.properties);
-        (self.conn, self.out) = (Conn { last_ping: now, ..Conn::default() }, Vec::new());
-        self.drain.connected();
+        (self.conn, self.out) =
+            (ConnectionState { last_ping: now, ..ConnectionState::default() }, Vec::new());
+        self.drain.on_connected();
         if !connack.session_present {
             self.outgoing.forget_session();
             self.incoming.forget_session();
@@ -105,8 +106,11 @@ impl Session {
         }
     }
 
-    /// Notes the differences from the subscriptions that the broker has confirmed on this connection.
-    pub fn subscribe(&mut self, Wanted { subscriptions: wanted, former, removes_strays }: &Wanted) {
+    /// Queues the changes between the desired subscriptions and those that the broker has confirmed on this connection.
+    pub fn subscribe(
+        &mut self,
+        DesiredSubscriptions { subscriptions: wanted, former, removes_strays }: &DesiredSubscriptions,
+    ) {
         for filter in former.difference(&self.former) {
             self.subscribed.entry(filter.clone()).or_default();
         }
@@ -124,13 +128,13 @@ impl Session {
         !self.conn.changes.is_empty() || !self.conn.requests.is_empty()
     }
 
-    /// Returns the answers once after each [`Session::subscribe`], when all have come.
-    pub fn take_grants(&mut self) -> Option<Grants> {
+    /// Returns the subscription results once after each [`Session::subscribe`], when all have arrived.
+    pub fn take_subscribe_results(&mut self) -> Option<SubscribeResults> {
         (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants))
             .then(|| self.conn.grants.clone())
     }
 
-    /// True if the consumer has had all messages that the broker had at [`Drain::begin`].
+    /// True if the consumer has received all messages that the broker held at [`DrainDetector::begin`].
     pub fn has_drained(&self) -> bool {
         self.drain.is_answered() && self.incoming.is_empty()
     }
@@ -139,14 +143,14 @@ impl Session {
         !self.incoming.is_full() && self.conn.answer_bytes < ANSWER_BYTES_MAX
     }
 
-    /// Handles the complete packets, and returns the number of used bytes.
-    pub fn receive(&mut self, input: &[u8], now: Now, epoch: Epoch) -> Result<usize, End> {
+    /// Handles the complete packets, and returns the number of bytes consumed.
+    pub fn receive(&mut self, input: &[u8], now: Now, epoch: Epoch) -> Result<usize, DisconnectCause> {
         self.conn.pinged = self.conn.pinged.and(Some(now));
         let (mut rest, before) = (input, self.out.len());
         loop {
             let skipped = self.conn.skipping.min(rest.len());
             (rest, self.conn.skipping) = (&rest[skipped..], self.conn.skipping - skipped);
-            match mqtt::frame_of(self.limits.version, rest, PACKET_BYTES_MAX) {
+            match mqtt::frame_for_version(self.limits.version, rest, PACKET_BYTES_MAX) {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     self.handle(&frame, epoch)?;
@@ -156,7 +160,7 @@ impl Session {
                     let Some(bytes) = announced_bytes(rest).filter(|_| rest.len() >= HEAD_BYTES_MAX) else {
                         break;
                     };
-                    let topic = self.incoming.skip(rest)?;
+                    let topic = self.incoming.skip_oversized(rest)?;
                     tracing::error!(topic, bytes, "a message of another broker is too large, and is dropped");
                     self.conn.skipping = bytes;
                 }
@@ -167,58 +171,62 @@ impl Session {
         Ok(input.len() - rest.len())
     }
 
-    fn handle(&mut self, frame: &Frame<'_>, epoch: Epoch) -> Result<(), End> {
+    fn handle(&mut self, frame: &Frame<'_>, epoch: Epoch) -> Result<(), DisconnectCause> {
         let version = self.limits.version;
         // Reason codes are read without the codec, because brokers send some that the standard does not allow in the packet.
         let (frame, code) = match (frame.kind, frame.body) {
             (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => {
                 (Frame { body: &frame.body[..2], ..*frame }, *code)
             }
-            (kind::DISCONNECT, body) => return Err(disconnection(body.first().copied().unwrap_or_default())),
+            (kind::DISCONNECT, body) => {
+                return Err(disconnect_cause(body.first().copied().unwrap_or_default()));
+            }
             _ => (*frame, 0),
         };
         match Packet::decode(version, &frame)? {
             Packet::Publish(packet) => {
                 self.incoming.receive(&packet, epoch)?;
-                self.remove_strays(&packet);
+                self.unsubscribe_unknown_filters(&packet);
                 if packet.qos > QoS::AtMostOnce {
-                    self.drain.note_window_use();
+                    self.drain.record_inflight_message();
                 }
             }
             Packet::Ack(ack) if ack.kind == AckKind::Pubrel => {
-                self.incoming.release(ack.packet_id, version, &mut self.out)
+                self.incoming.handle_pubrel(ack.packet_id, version, &mut self.out)
             }
             Packet::Ack(ack) => {
-                if self.outgoing.acknowledged(ack.kind, ack.packet_id, code, version, &mut self.out) {
+                if self.outgoing.handle_ack(ack.kind, ack.packet_id, code, version, &mut self.out) {
                     self.conn.waiting = None;
                 }
             }
             Packet::Suback(suback) => {
-                let (filter, code) =
-                    (self.answered(suback.packet_id)?, *suback.codes.first().ok_or(Reason::ProtocolError)?);
+                let (filter, code) = (
+                    self.take_answered_filter(suback.packet_id)?,
+                    *suback.codes.first().ok_or(Reason::ProtocolError)?,
+                );
                 let refusal =
                     || format!("the broker has refused the subscription {filter}: {}", reason_text(code));
                 self.conn.grants.insert(filter.clone(), (code < 0x80).then_some(()).ok_or_else(refusal));
             }
             Packet::Unsuback(unsuback) => {
-                let filter = self.answered(unsuback.packet_id)?;
+                let filter = self.take_answered_filter(unsuback.packet_id)?;
                 self.subscribed.remove(&filter);
                 self.conn.grants.remove(&filter);
             }
             Packet::Pingresp => {
                 self.conn.pinged = None;
-                self.drain.note_answer();
+                self.drain.record_ping_response();
             }
             _ => return Err(Reason::ProtocolError.into()),
         }
         Ok(())
     }
 
-    /// Unsubscribes the filters of a message that an earlier client has left in the session.
-    fn remove_strays(&mut self, packet: &Publish<'_>) {
+    /// Unsubscribes the unknown filters through which a message has arrived. An earlier client has left them in the session.
+    fn unsubscribe_unknown_filters(&mut self, packet: &Publish<'_>) {
         for property in packet.properties.iter().filter(|_| self.removes_strays) {
             if let Property::SubscriptionId(identifier) = property
-                && let Some(filter) = filter_of(identifier, packet.topic)
+                && let Some(filter) = filter_from_identifier(identifier, packet.topic)
                 && !self.subscribed.contains_key(&filter)
                 && self.conn.changes.len() < CHANGES_MAX
             {
@@ -227,29 +235,29 @@ impl Session {
         }
     }
 
-    fn answered(&mut self, id: u16) -> Result<String, Reason> {
+    fn take_answered_filter(&mut self, id: u16) -> Result<String, Reason> {
         self.conn.waiting = None;
         self.conn.requests.remove(&id).ok_or(Reason::ProtocolError)
     }
 
-    /// Acknowledges the messages that the consumer had.
-    pub fn consumed(&mut self, now: Now) {
-        // The answers of the broker may have waited behind these messages.
+    /// Acknowledges the messages that the consumer has finished.
+    pub fn acknowledge_consumed(&mut self, now: Now) {
+        // The socket was not read while the queue was full, so the broker's answers are not overdue.
         if self.incoming.is_full() {
             self.extend_deadlines(now);
         }
         let before = self.out.len();
-        self.incoming.consumed(self.limits.version, &mut self.out);
+        self.incoming.acknowledge_batch(self.limits.version, &mut self.out);
         self.conn.answer_bytes += self.out.len() - before;
     }
 
-    pub fn written(&mut self, bytes: usize, now: Now) {
+    pub fn on_bytes_written(&mut self, bytes: usize, now: Now) {
         self.out.drain(..bytes);
         self.conn.answer_bytes = self.conn.answer_bytes.min(self.out.len());
         if self.out.is_empty() {
             self.out.shrink_to(ANSWER_BYTES_MAX);
         } else {
-            // A large message on a slow link is no silence.
+            // Writing makes progress, so a large message on a slow link must not cause a timeout.
             self.extend_deadlines(now);
         }
     }
@@ -258,16 +266,16 @@ impl Session {
         (self.conn.waiting, self.conn.pinged) = (None, self.conn.pinged.and(Some(now)));
     }
 
-    /// Sends the packets that are due. It follows each input, and [`Session::wake_at`].
-    pub fn advance(&mut self, now: Now, epoch: Epoch) -> Result<(), End> {
+    /// Sends the packets that are due. Call it after each input, and at [`Session::next_deadline`].
+    pub fn advance(&mut self, now: Now, epoch: Epoch) -> Result<(), DisconnectCause> {
         if self.deadline().is_some_and(|at| at <= now) {
             self.outgoing.refuse_ignored();
-            return Err(End::Other(format!("no answer in {} s", self.answer_ms.div_ceil(1_000))));
+            return Err(DisconnectCause::Other(format!("no answer in {} s", self.answer_ms.div_ceil(1_000))));
         }
         if self.next_ping().is_some_and(|at| at <= now) {
             self.ping(now);
         }
-        if self.incoming.is_settled() && self.drain.takes_ping() {
+        if self.incoming.is_all_acknowledged() && self.drain.take_due_ping() {
             self.ping(now);
         }
         if self.conn.requests.is_empty() && !self.conn.changes.is_empty() {
@@ -275,22 +283,22 @@ impl Session {
         }
         let must_prove_health = self.outgoing.is_probing() && self.conn.pinged.is_some();
         if !self.is_subscribing() && !must_prove_health {
-            self.outgoing.fill(&self.limits, now, epoch, &mut self.out);
+            self.outgoing.encode_pending(&self.limits, now, epoch, &mut self.out);
         }
         let waits = self.is_subscribing() || self.outgoing.is_waiting() || !self.out.is_empty();
         self.conn.waiting = waits.then(|| self.conn.waiting.unwrap_or(now));
         Ok(())
     }
 
-    /// Each filter has its own packet, as cloud services limit the filters in one. Removals go first: EMQ X 4.4 takes `t` and
-    /// `$share/g/t` for one subscription.
+    /// Sends queued subscription changes, one packet for each filter, as cloud services limit the filters in a packet.
+    /// Removals go first, because EMQ X 4.4 treats `t` and `$share/g/t` as the same subscription.
     fn send_changes(&mut self) {
         let version = self.limits.version;
         let mut changes: Vec<_> =
             std::iter::from_fn(|| self.conn.changes.pop_first()).take(CHANGES_MAX).collect();
         changes.sort_by_key(|(_, options)| options.is_some());
         let ended = changes.iter().filter(|(_, options)| options.is_none());
-        self.incoming.copies.forget(&ended.filter_map(|(filter, _)| identifier(filter)).collect());
+        self.incoming.copies.forget(&ended.filter_map(|(filter, _)| identifier_for_filter(filter)).collect());
         for (id, (filter, options)) in (MESSAGE_ID_MAX + 1..=u16::MAX).zip(changes) {
             if let Some(all) = options {
                 let options = if version.is_v5() {
@@ -299,10 +307,10 @@ impl Session {
                     SubscriptionOptions { qos: all.qos, ..Default::default() }
                 };
                 let mut list = Vec::new();
-                if let Some(identifier) = identifier(&filter).filter(|_| self.limits.identifies) {
+                if let Some(identifier) = identifier_for_filter(&filter).filter(|_| self.limits.identifies) {
                     Property::SubscriptionId(identifier).write(&mut list);
                 }
-                Subscribe::encode_for(
+                Subscribe::encode_with_filters(
                     version,
                     id,
                     Properties::trusted(&list),
@@ -311,7 +319,7 @@ impl Session {
                 );
                 self.subscribed.insert(filter.clone(), all);
             } else {
-                Unsubscribe::encode_for(version, id, &[&filter], &mut self.out);
+                Unsubscribe::encode_with_filters(version, id, &[&filter], &mut self.out);
             }
             self.conn.requests.insert(id, filter);
         }
@@ -320,11 +328,11 @@ impl Session {
     fn ping(&mut self, now: Now) {
         Packet::Pingreq.encode(self.limits.version, &mut self.out);
         self.conn.last_ping = now;
-        self.drain.note_ping();
+        self.drain.record_ping();
         self.conn.pinged.get_or_insert(now);
     }
 
-    /// Pings do not pause for other traffic: messages of QoS 0 would hide a dead broker.
+    /// Returns the time of the next ping. Other traffic does not postpone it, as QoS 0 messages would hide a dead broker.
     fn next_ping(&self) -> Option<Now> {
         (self.limits.keep_alive_secs > 0)
             .then(|| self.conn.last_ping.plus(u64::from(self.limits.keep_alive_secs) * 900))
@@ -340,7 +348,7 @@ impl Session {
     }
 }
 
-fn disconnection(code: u8) -> End {
+fn disconnect_cause(code: u8) -> DisconnectCause {
     let why = format!("the broker has disconnected: {}", reason_text(code));
     match Reason::from_code(code) {
         Some(
@@ -352,7 +360,7 @@ fn disconnection(code: u8) -> End {
             | Reason::PayloadFormatInvalid
             | Reason::RetainNotSupported
             | Reason::QosNotSupported,
-        ) => End::ByBroker(why),
-        _ => End::Other(why),
+        ) => DisconnectCause::ByBroker(why),
+        _ => DisconnectCause::Other(why),
     }
 }

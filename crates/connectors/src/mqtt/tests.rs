@@ -7,9 +7,9 @@ use mqtt::codec::Writer;
 use mqtt::packet::{Connack, Publish, SubscriptionOptions};
 use mqtt::{Epoch, Message, MessageRef, Now, Packet, Properties, Property, QoS, Reason, Version};
 
-use super::identifiers::identifier;
-use super::options::Wanted;
-use super::session::{End, PACKET_BYTES_MAX, Session};
+use super::identifiers::identifier_for_filter;
+use super::options::DesiredSubscriptions;
+use super::session::{DisconnectCause, PACKET_BYTES_MAX, Session};
 use super::{Options, PublishError};
 
 const PINGRESP: &[u8] = &[0xd0, 0];
@@ -52,9 +52,9 @@ fn publish(packet_id: u16, qos: QoS, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn wanted(filters: &[&str]) -> Wanted {
+fn wanted(filters: &[&str]) -> DesiredSubscriptions {
     let all = filters.iter().map(|filter| (filter.to_string(), SubscriptionOptions::default()));
-    Wanted { subscriptions: all.collect(), ..Wanted::default() }
+    DesiredSubscriptions { subscriptions: all.collect(), ..DesiredSubscriptions::default() }
 }
 
 /// A message to `t` as it arrives through some filters.
@@ -62,7 +62,7 @@ fn through(filters: &str, payload: &str) -> Vec<u8> {
     let (mut list, mut bytes) = (Vec::new(), Vec::new());
     filters
         .split(',')
-        .for_each(|filter| Property::SubscriptionId(identifier(filter).unwrap()).write(&mut list));
+        .for_each(|filter| Property::SubscriptionId(identifier_for_filter(filter).unwrap()).write(&mut list));
     let (properties, payload) = (Properties::trusted(&list), payload.as_bytes());
     Publish {
         dup: false,
@@ -92,7 +92,7 @@ impl Session {
             reason: Reason::Success,
             properties: Properties::trusted(&list),
         };
-        self.connected(&options(), &connack, Now(0));
+        self.on_connected(&options(), &connack, Now(0));
     }
 
     /// Takes input, and returns the packets that follow it.
@@ -114,7 +114,7 @@ impl Session {
             });
             rest = &rest[frame.length..];
         }
-        self.written(self.out.len(), Now(ms));
+        self.on_bytes_written(self.out.len(), Now(ms));
         self.advance(Now(ms), Epoch(0)).unwrap();
         packets.join(", ")
     }
@@ -134,10 +134,10 @@ fn the_limits_of_the_broker_hold_and_each_message_has_its_outcome() {
         .begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
     assert_eq!(session.after(&[]), "a 1 0010, b 2 0010");
     assert_eq!(session.after(&[0x40, 3, 0, 2, 0x95]), "c 3 0010");
-    assert_eq!(session.outgoing.finish(), None);
+    assert_eq!(session.outgoing.take_outcomes(), None);
     session.after(&[0x40, 3, 0, 1, 0x10, 0x40, 3, 0, 3, 0x97]);
     assert!(matches!(
-        session.outgoing.finish().unwrap()[..],
+        session.outgoing.take_outcomes().unwrap()[..],
         [Ok(()), Err(Refused(_)), Err(Refused(_)), Err(Failed(_))]
     ));
 }
@@ -150,12 +150,12 @@ fn qos_2_goes_on_where_the_connection_has_ended() {
     session.after(&publish(7, QoS::ExactlyOnce, b"in"));
     assert_eq!(session.after(&[0x50, 2, 0, 1]), "Pubrel 1");
     assert!(session.outgoing.abort("lost").iter().all(Result::is_err));
-    session.incoming.disconnected();
+    session.incoming.on_disconnected();
     session.resume(&[]);
     session.outgoing.begin(batch.to_vec());
     assert_eq!(session.after(&publish(7, QoS::ExactlyOnce, b"in")), "Pubrel 1, b 2 1101");
-    assert_eq!(session.incoming.take().unwrap().len(), 1);
-    session.consumed(Now(0));
+    assert_eq!(session.incoming.take_batch().unwrap().len(), 1);
+    session.acknowledge_consumed(Now(0));
     assert_eq!(session.after(&[0x62, 2, 0, 7]), "Pubrec 7, Pubcomp 7");
 }
 
@@ -166,7 +166,7 @@ fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
         session.resume(&[]);
         session.outgoing.begin(["bad", "good"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
         session.after(input);
-        session.outgoing.blame("closed", Now(closed_at));
+        session.outgoing.handle_broker_close("closed", Now(closed_at));
         session
             .outgoing
             .abort("closed")
@@ -188,7 +188,7 @@ fn a_denied_message_is_refused_only_while_the_account_has_other_rights() {
             id += 1;
             session.after(&[0x40, 3, 0, id, *code]);
         }
-        String::from_iter(session.outgoing.finish().unwrap().iter().map(|outcome| match outcome {
+        String::from_iter(session.outgoing.take_outcomes().unwrap().iter().map(|outcome| match outcome {
             Ok(()) => '+',
             Err(PublishError::Refused(_)) => 'x',
             Err(_) => 'r',
@@ -206,7 +206,7 @@ fn a_withdrawn_topic_is_refused_once_the_broker_has_accepted_another_one() {
         session.outgoing.begin(vec![message.clone()]);
         session.after(&[]);
         session.after(&[0x40, 3, 0, id, code]);
-        session.outgoing.finish().unwrap().remove(0)
+        session.outgoing.take_outcomes().unwrap().remove(0)
     };
     let withdrawn = message("a", QoS::AtLeastOnce);
     assert!(answer(1, &withdrawn, 0).is_ok());
@@ -228,7 +228,7 @@ fn a_message_that_the_broker_passes_over_is_refused_after_the_time_limit() {
 
 #[test]
 fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
-    let silence = Err(End::Other("no answer in 20 s".into()));
+    let silence = Err(DisconnectCause::Other("no answer in 20 s".into()));
     let mut idle = Session::with(&[Property::ServerKeepAlive(1)]);
     assert_eq!((idle.wake_at(), &*idle.sent_at(900)), (Some(Now(900)), "Pingreq"));
     assert_eq!(idle.advance(Now(20_900), Epoch(0)), silence);
@@ -245,9 +245,9 @@ fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
 fn a_slow_consumer_delays_input_and_acknowledgements_but_no_ping() {
     let mut session = Session::with(&[]);
     assert_eq!(session.after(&publish(1, QoS::AtLeastOnce, &vec![0; 9 << 20])), "");
-    assert!(session.incoming.take().is_some() && !session.wants_input());
+    assert!(session.incoming.take_batch().is_some() && !session.wants_input());
     assert!((1..20).all(|round| session.sent_at(round * 9_000) == "Pingreq"));
-    session.consumed(Now(171_000));
+    session.acknowledge_consumed(Now(171_000));
     assert_eq!((&*session.sent_at(171_000), session.wants_input()), ("Puback 1", true));
 }
 
@@ -258,8 +258,8 @@ fn a_huge_message_is_skipped_without_being_buffered() {
     session.after(&[&head[..], &[0, 1, b't', 0, 4], &piece].concat());
     (1..32).for_each(|_| assert_eq!(session.after(&piece), ""));
     session.after(&publish(5, QoS::AtLeastOnce, b"next"));
-    assert_eq!(session.incoming.take().unwrap().len(), 1);
-    session.consumed(Now(0));
+    assert_eq!(session.incoming.take_batch().unwrap().len(), 1);
+    session.acknowledge_consumed(Now(0));
     assert_eq!(session.after(&[]), "Puback 4, Puback 5");
 }
 
@@ -285,9 +285,9 @@ fn messages_wait_for_the_subscriptions_and_a_refusal_is_reported() {
     let mut session = Session::with(&[]);
     session.subscribe(&wanted(&["f"]));
     session.outgoing.begin(vec![message("a", QoS::AtMostOnce)]);
-    assert_eq!((&*session.after(&[]), session.take_grants()), ("Subscribe", None));
+    assert_eq!((&*session.after(&[]), session.take_subscribe_results()), ("Subscribe", None));
     assert_eq!(session.after(&[0x90, 4, 0xea, 0x61, 0, 0x87]), "a 0 0001");
-    assert!(session.take_grants().unwrap()["f"].as_ref().unwrap_err().contains("not_authorized"));
+    assert!(session.take_subscribe_results().unwrap()["f"].as_ref().unwrap_err().contains("not_authorized"));
     session.resume(&[]);
     session.subscribe(&wanted(&[]));
     assert_eq!(session.after(&[]), "Unsubscribe");
@@ -307,7 +307,7 @@ fn a_source_gets_each_publication_once_through_overlapping_filters() {
             session.after(&through(filters, payload));
         }
         let payloads: Vec<_> =
-            session.incoming.take().unwrap().iter().map(|it| it.view().payload[0]).collect();
+            session.incoming.take_batch().unwrap().iter().map(|it| it.view().payload[0]).collect();
         assert_eq!(payloads, expected.as_bytes(), "{arrivals}");
     }
 }
@@ -315,12 +315,12 @@ fn a_source_gets_each_publication_once_through_overlapping_filters() {
 #[test]
 fn filters_of_an_earlier_client_are_unsubscribed() {
     let mut session = Session::new(&Options { is_source: true, ..options() }, 20_000, 0);
-    let wanted = Wanted { former: ["t", "u"].map(String::from).into(), ..wanted(&["t"]) };
+    let wanted = DesiredSubscriptions { former: ["t", "u"].map(String::from).into(), ..wanted(&["t"]) };
     session.subscribe(&wanted);
     assert_eq!(session.after(&[]), "Unsubscribe, Subscribe");
     session.after(&[0xb0, 4, 0xea, 0x61, 0, 0, 0x90, 4, 0xea, 0x62, 0, 0]);
     assert_eq!(session.after(&through("#", "a")), "");
-    session.subscribe(&Wanted { removes_strays: true, ..wanted });
+    session.subscribe(&DesiredSubscriptions { removes_strays: true, ..wanted });
     assert_eq!([through("t", "b"), through("#", "c")].map(|it| session.after(&it)), ["", "Unsubscribe"]);
 }
 
@@ -328,8 +328,8 @@ fn filters_of_an_earlier_client_are_unsubscribed() {
 fn a_broker_is_drained_by_a_ping_during_which_its_window_stays_empty() {
     let mut session = Session::with(&[]);
     let consume = |session: &mut Session| {
-        session.incoming.take();
-        session.consumed(Now(0));
+        session.incoming.take_batch();
+        session.acknowledge_consumed(Now(0));
         session.sent_at(0)
     };
     session.drain.begin();

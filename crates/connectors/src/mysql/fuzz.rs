@@ -10,7 +10,7 @@ const END: &[u8] = &[0xfe, 0, 0, 2, 0];
 const END_WITH_MORE: &[u8] = &[0xfe, 0, 0, 10, 0];
 
 fn frame(content: &[u8]) -> Vec<u8> {
-    packet::frame(1, content)
+    packet::encode_packet(1, content)
 }
 
 fn framed(packets: &[Vec<u8>]) -> Vec<u8> {
@@ -93,8 +93,14 @@ fn a_login_has_one_outcome_however_it_is_cut() {
     let log_in = |bytes: &[u8], cuts, is_encrypted| {
         read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |mut stream| {
             let (_, first) = read_packet(&mut stream).await?.ok_or("too long")?;
-            let greeting = handshake::greeting(&first).ok_or("no greeting")?;
-            handshake::finish(&mut (stream as Box<dyn AsyncStream>), greeting, "secret", is_encrypted).await
+            let greeting = handshake::parse_greeting(&first).ok_or("no greeting")?;
+            handshake::finish_authentication(
+                &mut (stream as Box<dyn AsyncStream>),
+                greeting,
+                "secret",
+                is_encrypted,
+            )
+            .await
         })
     };
     assert_eq!(log_in(&framed(&packets), Cuts([1; 3]), false), Ok(()));

@@ -1,4 +1,4 @@
-//! Login of the node at the server.
+//! The handshake with which the node authenticates at a MySQL server.
 
 use config::Secret;
 use net::dial::AsyncStream;
@@ -9,7 +9,7 @@ use sha1::{Digest, Sha1};
 use sha2::Sha256;
 use tokio::io::AsyncWriteExt;
 
-use super::packet::{Packet, error, frame, put_bytes};
+use super::packet::{PacketReader, encode_packet, parse_error_packet, put_bytes};
 use super::read_packet;
 use crate::server::Server;
 use crate::sql::Account;
@@ -39,10 +39,10 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn A
     let mut socket = server.connect().await?;
     let has_tls = server.tls.is_some();
     let (_, packet) = read_packet(&mut socket).await?.ok_or(OTHER_PROTOCOL)?;
-    if let Some((_, why)) = error(&packet) {
+    if let Some((_, why)) = parse_error_packet(&packet) {
         return Err(why);
     }
-    let greeting = greeting(&packet).ok_or(OTHER_PROTOCOL)?;
+    let greeting = parse_greeting(&packet).ok_or(OTHER_PROTOCOL)?;
     if has_tls && greeting.capabilities & TLS == 0 {
         return Err("the server does not support TLS".into());
     }
@@ -54,26 +54,29 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn A
     answer.resize(32, 0);
     let mut number = 1;
     if has_tls {
-        // The beginning of the answer alone asks for TLS.
-        socket.write_all(&frame(number, &answer)).await.map_err(|why| why.to_string())?;
+        // The fixed header of the handshake response, sent alone, is the request for TLS.
+        socket.write_all(&encode_packet(number, &answer)).await.map_err(|why| why.to_string())?;
         number += 1;
     }
-    let mut stream = server.encrypt(socket).await?;
+    let mut stream = server.upgrade_to_tls(socket).await?;
     let password = account.password.as_ref().map_or("", Secret::reveal);
     answer.extend_from_slice(account.username.as_bytes());
     answer.push(0);
-    put_bytes(&mut answer, &proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default());
+    put_bytes(
+        &mut answer,
+        &password_proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default(),
+    );
     answer.extend_from_slice(account.database.as_bytes());
     answer.push(0);
     answer.extend_from_slice(greeting.method.as_bytes());
     answer.push(0);
     write(&mut stream, number, &answer).await?;
-    finish(&mut stream, greeting, password, has_tls).await?;
+    finish_authentication(&mut stream, greeting, password, has_tls).await?;
     Ok(stream)
 }
 
-pub(super) fn greeting(packet: &[u8]) -> Option<Greeting> {
-    let mut rest = Packet(packet);
+pub(super) fn parse_greeting(packet: &[u8]) -> Option<Greeting> {
+    let mut rest = PacketReader(packet);
     if rest.u8()? != 10 {
         return None;
     }
@@ -96,8 +99,8 @@ pub(super) fn greeting(packet: &[u8]) -> Option<Greeting> {
     })
 }
 
-/// Answers the server until it accepts the login.
-pub(super) async fn finish(
+/// Answers the server's authentication requests until it accepts or refuses the account.
+pub(super) async fn finish_authentication(
     stream: &mut Box<dyn AsyncStream>,
     Greeting { mut nonce, .. }: Greeting,
     password: &str,
@@ -105,7 +108,7 @@ pub(super) async fn finish(
 ) -> Result<(), String> {
     loop {
         let (number, packet) = read_packet(stream).await?.ok_or(OTHER_PROTOCOL)?;
-        match error(&packet) {
+        match parse_error_packet(&packet) {
             Some((code, why)) if OF_LOGIN.contains(&code) => {
                 return Err(format!("the server refuses the login: {why}"));
             }
@@ -114,20 +117,20 @@ pub(super) async fn finish(
         }
         let answer = match packet.as_slice() {
             [0, ..] => return Ok(()),
-            // The account has another method.
+            // Authentication switch request: the account uses another authentication method.
             [0xfe, rest @ ..] => {
-                let mut rest = Packet(rest);
+                let mut rest = PacketReader(rest);
                 let method = String::from_utf8_lossy(rest.until_zero()).into_owned();
                 nonce = rest.until_zero().to_vec();
-                proof(&method, password, &nonce, is_encrypted).ok_or_else(|| {
+                password_proof(&method, password, &nonce, is_encrypted).ok_or_else(|| {
                     format!("the account of the node has the unknown login method {method:?}")
                 })?
             }
-            // The server remembers the password: it accepts the login next.
+            // Fast authentication has succeeded, as the server has the password cached. An OK packet follows.
             [1, 3] => continue,
-            // It does not, and needs the password itself.
+            // The server has not cached the password, and needs the password itself (full authentication).
             [1, 4] if is_encrypted => [password.as_bytes(), &[0]].concat(),
-            // Without TLS the password is encrypted with the key that this asks for.
+            // Without TLS, request the server's public key in order to encrypt the password.
             [1, 4] => vec![2],
             [1, key @ ..] => encrypt(password, &nonce, key).ok_or("the server sends an unusable key")?,
             _ => return Err(OTHER_PROTOCOL.into()),
@@ -138,14 +141,14 @@ pub(super) async fn finish(
 
 async fn write(stream: &mut Box<dyn AsyncStream>, number: u8, content: &[u8]) -> Result<(), String> {
     let written = async {
-        stream.write_all(&frame(number, content)).await?;
+        stream.write_all(&encode_packet(number, content)).await?;
         stream.flush().await
     };
     written.await.map_err(|why| why.to_string())
 }
 
 /// Returns the proof that the node knows the password; `None` for an unknown method.
-fn proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Option<Vec<u8>> {
+fn password_proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Option<Vec<u8>> {
     let xor = |a: &[u8], b: &[u8]| a.iter().zip(b).map(|(a, b)| a ^ b).collect();
     match method {
         "mysql_native_password" | "caching_sha2_password" if password.is_empty() => Some(Vec::new()),
@@ -159,7 +162,7 @@ fn proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Opti
             let key = Sha256::new().chain_update(Sha256::digest(hash)).chain_update(nonce).finalize();
             Some(xor(&hash, &key))
         }
-        // Asks for the key of the server, unless TLS hides the password or there is none.
+        // Request the server's public key, unless TLS protects the password or the password is empty.
         "sha256_password" if !is_encrypted && !password.is_empty() => Some(vec![1]),
         "sha256_password" => Some([password.as_bytes(), &[0]].concat()),
         _ => None,
@@ -195,7 +198,7 @@ mod tests {
             ("mysql_native_password", "b32bb3a583e1340c0a1108d58b1be49781ad8c2f"),
             ("caching_sha2_password", "746ebe205d56a0707acb3e796e834e0dd7b1d61743b26bd5202c7a623230c7c9"),
         ] {
-            let proof = proof(method, "secret", &nonce, false).expect("a known method");
+            let proof = password_proof(method, "secret", &nonce, false).expect("a known method");
             assert_eq!(hex(&proof), expected, "{method}");
         }
     }

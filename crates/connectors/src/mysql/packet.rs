@@ -1,9 +1,9 @@
-//! The parts of packets.
+//! Encodes and parses the fields of MySQL packets.
 
 use crate::sql::Value;
 
-/// The rest of a packet. Its functions return `None` if the packet is too short.
-pub(crate) struct Packet<'a>(pub &'a [u8]);
+/// A reader for the unread rest of a packet. Its methods return `None` if the packet is too short.
+pub(crate) struct PacketReader<'a>(pub &'a [u8]);
 
 /// Definition of a column.
 pub(crate) struct Column {
@@ -13,7 +13,7 @@ pub(crate) struct Column {
 }
 
 /// The value of a parameter.
-pub(crate) enum Bound<'a> {
+pub(crate) enum BoundValue<'a> {
     Null,
     Integer(i64),
     Decimal(&'a str),
@@ -22,14 +22,14 @@ pub(crate) enum Bound<'a> {
 }
 
 const EXECUTE: u8 = 0x17;
-/// A packet of this length is continued by the next one.
+/// Maximum payload length of a packet. A packet of exactly this length is continued in the next packet.
 const FRAME_BYTES_MAX: usize = 0xff_ffff;
 const UNSIGNED: u16 = 0x20;
 /// The status flag `SERVER_MORE_RESULTS_EXISTS`.
 const MORE_RESULTS: u16 = 0x8;
 
 /// Returns a packet with its header.
-pub(crate) fn frame(number: u8, content: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_packet(number: u8, content: &[u8]) -> Vec<u8> {
     let [a, b, c, _] = (content.len() as u32).to_le_bytes();
     [&[a, b, c, number], content].concat()
 }
@@ -45,11 +45,14 @@ pub(crate) fn put_frames(out: &mut Vec<u8>, command: &[u8]) {
 }
 
 /// Returns the command that runs a prepared statement.
-pub(crate) fn execute<'a>(statement: u32, values: impl ExactSizeIterator<Item = Bound<'a>>) -> Vec<u8> {
+pub(crate) fn encode_execute<'a>(
+    statement: u32,
+    values: impl ExactSizeIterator<Item = BoundValue<'a>>,
+) -> Vec<u8> {
     let mut command = Vec::with_capacity(16 + 32 * values.len());
     command.push(EXECUTE);
     command.extend(statement.to_le_bytes());
-    // No cursor, once.
+    // Flags: no cursor. Iteration count: 1.
     command.extend([0, 1, 0, 0, 0]);
     // A bit for each NULL, a byte that announces the types, and two bytes for each type.
     let (nulls, types) = (command.len(), command.len() + values.len().div_ceil(8) + 1);
@@ -59,47 +62,47 @@ pub(crate) fn execute<'a>(statement: u32, values: impl ExactSizeIterator<Item = 
     }
     for (number, value) in values.enumerate() {
         command[types + 2 * number] = match value {
-            Bound::Integer(_) => 8,
-            Bound::Decimal(_) => 246,
-            Bound::Bytes(_) => 252,
-            Bound::Null | Bound::Text(_) => 253,
+            BoundValue::Integer(_) => 8,
+            BoundValue::Decimal(_) => 246,
+            BoundValue::Bytes(_) => 252,
+            BoundValue::Null | BoundValue::Text(_) => 253,
         };
         match value {
-            Bound::Null => command[nulls + number / 8] |= 1 << (number % 8),
-            Bound::Integer(integer) => command.extend(integer.to_le_bytes()),
-            Bound::Decimal(text) | Bound::Text(text) => put_bytes(&mut command, text.as_bytes()),
-            Bound::Bytes(bytes) => put_bytes(&mut command, bytes),
+            BoundValue::Null => command[nulls + number / 8] |= 1 << (number % 8),
+            BoundValue::Integer(integer) => command.extend(integer.to_le_bytes()),
+            BoundValue::Decimal(text) | BoundValue::Text(text) => put_bytes(&mut command, text.as_bytes()),
+            BoundValue::Bytes(bytes) => put_bytes(&mut command, bytes),
         }
     }
     command
 }
 
 /// Returns the code and the message of a packet that reports an error.
-pub(crate) fn error(packet: &[u8]) -> Option<(u16, String)> {
-    let mut rest = Packet(packet.strip_prefix(&[0xff])?);
+pub(crate) fn parse_error_packet(packet: &[u8]) -> Option<(u16, String)> {
+    let mut rest = PacketReader(packet.strip_prefix(&[0xff])?);
     let code = rest.u16()?;
     // `#`, and five characters of the SQL state.
     let message = if rest.0.starts_with(b"#") { rest.0.get(6..)? } else { rest.0 };
     Some((code, String::from_utf8_lossy(message).into_owned()))
 }
 
-/// Returns whether a packet ends a list. Rows may begin with the same byte, but are longer.
-pub(crate) fn is_end(packet: &[u8]) -> bool {
+/// Returns whether this is an EOF packet, which ends a list. Rows may begin with the same byte, but are longer.
+pub(crate) fn is_eof_packet(packet: &[u8]) -> bool {
     packet.first() == Some(&0xfe) && packet.len() < 9
 }
 
 /// Returns whether another result follows the one that this EOF or OK packet ends.
 pub(crate) fn has_more_results(packet: &[u8]) -> Option<bool> {
-    let mut rest = Packet(packet.get(1..)?);
-    if is_end(packet) {
+    let mut rest = PacketReader(packet.get(1..)?);
+    if is_eof_packet(packet) {
         let _warnings = rest.u16()?;
     } else {
-        let (_changed_rows, _last_id) = (rest.number()?, rest.number()?);
+        let (_changed_rows, _last_id) = (rest.length_encoded_int()?, rest.length_encoded_int()?);
     }
     Some(rest.u16()? & MORE_RESULTS != 0)
 }
 
-/// Appends bytes with their length.
+/// Appends a length-encoded string.
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     match bytes.len() {
         length @ 0..=250 => out.push(length as u8),
@@ -115,7 +118,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-impl<'a> Packet<'a> {
+impl<'a> PacketReader<'a> {
     pub fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
@@ -138,8 +141,8 @@ impl<'a> Packet<'a> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Takes a number of variable length.
-    pub fn number(&mut self) -> Option<u64> {
+    /// Reads a length-encoded integer.
+    pub fn length_encoded_int(&mut self) -> Option<u64> {
         match self.u8()? {
             small @ 0..=250 => Some(small.into()),
             0xfc => self.u16().map(u64::from),
@@ -149,9 +152,9 @@ impl<'a> Packet<'a> {
         }
     }
 
-    /// Takes bytes with their length before them.
+    /// Reads a length-encoded string.
     fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = self.number()?;
+        let length = self.length_encoded_int()?;
         self.take(usize::try_from(length).ok()?)
     }
 
@@ -201,14 +204,14 @@ impl<'a> Packet<'a> {
             0 | 246 => {
                 self.bytes().map(|digits| Value::Decimal(String::from_utf8_lossy(digits).into_owned()))
             }
-            // Bits are no integer, as they make no superuser in 4.4.
+            // A BIT column is read as text, not as an integer, because it does not make a superuser in EMQ X 4.4.
             16 => self.bytes().map(|bits| {
                 Value::Text(
                     bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string(),
                 )
             }),
             // Texts, bytes, enumerations and JSON.
-            15 | 245 | 247..=254 => self.bytes().map(|bytes| Value::of_bytes(bytes.to_vec())),
+            15 | 245 | 247..=254 => self.bytes().map(|bytes| Value::from_bytes(bytes.to_vec())),
             _ => return Err(format!("the column {} is no text and no number", column.name)),
         };
         value.ok_or_else(|| "a row is shorter than its columns".into())

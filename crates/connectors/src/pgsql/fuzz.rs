@@ -66,7 +66,7 @@ fn conversations() -> [(Request, Vec<Vec<u8>>, &'static str); 4] {
 }
 
 fn connection(stream: Box<Script>) -> OpenConnection {
-    OpenConnection { wire: Wire::new(stream), session: Session::default(), is_idle: true }
+    OpenConnection { wire: MessageStream::new(stream), session: Session::default(), is_idle: true }
 }
 
 fn read(request: Request, bytes: &[u8], cuts: Cuts) -> (Result<String, String>, bool) {
@@ -110,8 +110,8 @@ fn a_login_has_one_outcome_however_it_is_cut() {
         [request(3, b""), request(10, b"SCRAM-SHA-256\0\0"), request(11, b"r=a,s=YQ==,i=1"), error("28P01")];
     let log_in = |bytes: &[u8], cuts| {
         read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |stream| {
-            let wire = handshake::log_in(Wire::new(stream), &account).await;
-            wire.map(|wire| wire.process_id).map_err(Trouble::into_reason)
+            let wire = handshake::log_in(MessageStream::new(stream), &account).await;
+            wire.map(|wire| wire.process_id).map_err(ExchangeError::into_reason)
         })
     };
     assert_eq!(log_in(&framed(&messages), Cuts([1; 3])), Ok(7));

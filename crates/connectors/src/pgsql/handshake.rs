@@ -1,4 +1,4 @@
-//! Login of the node at the server.
+//! The handshake with which the node authenticates at a PostgreSQL server.
 
 use bytes::BytesMut;
 use config::Secret;
@@ -8,26 +8,30 @@ use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::wire::{Trouble, Wire};
+use super::wire::{ExchangeError, MessageStream};
 use crate::server::Server;
 use crate::sql::Account;
 
 /// Connects and logs in.
-pub(crate) async fn open(server: &Server, account: &Account) -> Result<Wire, Trouble> {
-    let mut socket = server.connect().await.map_err(Trouble::Broken)?;
+pub(crate) async fn open(server: &Server, account: &Account) -> Result<MessageStream, ExchangeError> {
+    let mut socket = server.connect().await.map_err(ExchangeError::Broken)?;
     if server.tls.is_some() {
         let mut request = BytesMut::new();
         frontend::ssl_request(&mut request);
         socket.write_all(&request).await?;
-        // In 4.4 the passwords would travel in clear text then.
+        // Fail if the server refuses TLS. EMQ X 4.4 would continue, and send passwords in clear text.
         if socket.read_u8().await? != b'S' {
-            return Err(Trouble::Broken("the server does not support TLS".into()));
+            return Err(ExchangeError::Broken("the server does not support TLS".into()));
         }
     }
-    log_in(Wire::new(server.encrypt(socket).await.map_err(Trouble::Broken)?), account).await
+    log_in(MessageStream::new(server.upgrade_to_tls(socket).await.map_err(ExchangeError::Broken)?), account)
+        .await
 }
 
-pub(super) async fn log_in(mut wire: Wire, account: &Account) -> Result<Wire, Trouble> {
+pub(super) async fn log_in(
+    mut wire: MessageStream,
+    account: &Account,
+) -> Result<MessageStream, ExchangeError> {
     let user = account.username.as_str();
     let database = if account.database.is_empty() { user } else { &account.database };
     let parameters = [
@@ -39,7 +43,7 @@ pub(super) async fn log_in(mut wire: Wire, account: &Account) -> Result<Wire, Tr
     frontend::startup_message(parameters, &mut wire.output)?;
     let password = || {
         let password = account.password.as_ref().map(Secret::reveal).map(str::as_bytes);
-        password.ok_or_else(|| Trouble::Broken("the server needs a password, and none is set".into()))
+        password.ok_or_else(|| ExchangeError::Broken("the server needs a password, and none is set".into()))
     };
     loop {
         match wire.next().await? {
@@ -56,21 +60,25 @@ pub(super) async fn log_in(mut wire: Wire, account: &Account) -> Result<Wire, Tr
                 (wire.process_id, wire.secret_key) = (key.process_id(), key.secret_key())
             }
             Message::ReadyForQuery(_) => return Ok(wire),
-            _ => return Err(Trouble::Broken("the account of the node has an unknown login method".into())),
+            _ => {
+                return Err(ExchangeError::Broken(
+                    "the account of the node has an unknown login method".into(),
+                ));
+            }
         }
     }
 }
 
-async fn scram(wire: &mut Wire, password: &[u8]) -> Result<(), Trouble> {
+async fn scram(wire: &mut MessageStream, password: &[u8]) -> Result<(), ExchangeError> {
     let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
     frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut wire.output)?;
     let Message::AuthenticationSaslContinue(challenge) = wire.next().await? else {
-        return Err(Trouble::malformed());
+        return Err(ExchangeError::malformed());
     };
     scram.update(challenge.data())?;
     frontend::sasl_response(scram.message(), &mut wire.output)?;
     let Message::AuthenticationSaslFinal(proof) = wire.next().await? else {
-        return Err(Trouble::malformed());
+        return Err(ExchangeError::malformed());
     };
     Ok(scram.finish(proof.data())?)
 }

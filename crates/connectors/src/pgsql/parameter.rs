@@ -1,11 +1,11 @@
-//! The parameters of writes. They go as text, which the server converts; only `bytea` goes as bytes.
+//! The parameters of writes. They are sent as text, which the server converts; only `bytea` is sent as binary.
 
 use bytes::{BufMut, BytesMut};
 use postgres_protocol::message::frontend;
 use postgres_protocol::{IsNull, Oid};
 
 use super::row::{INT2, INT4, INT8};
-use super::wire::Trouble;
+use super::wire::ExchangeError;
 use crate::sql::{Parameter, ParameterKind};
 
 /// Arrays of `bool`, `int2`, `int4`, `text`, `varchar`, `int8`, `float4`, `float8`, `numeric` and `uuid`.
@@ -14,7 +14,7 @@ const ARRAYS: [Oid; 10] = [1000, 1005, 1007, 1009, 1015, 1016, 1021, 1022, 1231,
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct ParameterType {
     pub oid: Oid,
-    /// The type that the server was told: `unknown`, unless it cannot infer one.
+    /// The type declared to the server: `unknown`, or `text` if the server cannot infer a type.
     pub declared: Oid,
     pub is_bytes: bool,
 }
@@ -25,16 +25,24 @@ pub(super) fn bind(
     parameters: &[Parameter<'_>],
     types: &[ParameterType],
     out: &mut BytesMut,
-) -> Result<(), Trouble> {
+) -> Result<(), ExchangeError> {
     // An empty list of formats stands for text.
     let formats = if types.iter().any(|it| it.is_bytes) { parameters.len() } else { 0 };
     let formats = types.iter().cycle().take(formats).map(|it| i16::from(it.is_bytes));
     let values = parameters.iter().zip(types.iter().cycle());
-    frontend::bind("", statement, formats, values, |(value, it), out| Ok(put(*value, it.oid, out)), [], out)
-        .map_err(|_| Trouble::Useless("the values are too large for a statement".into()))
+    frontend::bind(
+        "",
+        statement,
+        formats,
+        values,
+        |(value, it), out| Ok(encode_parameter(*value, it.oid, out)),
+        [],
+        out,
+    )
+    .map_err(|_| ExchangeError::Useless("the values are too large for a statement".into()))
 }
 
-fn put(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mut BytesMut) -> IsNull {
+fn encode_parameter(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mut BytesMut) -> IsNull {
     match (kind, oid) {
         (ParameterKind::Null, _) => return IsNull::Yes,
         (ParameterKind::Boolean, INT2 | INT4 | INT8) => {
@@ -44,15 +52,16 @@ fn put(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mut BytesMut) -
             out.put_slice(bytes.strip_suffix(b".0").unwrap_or(bytes))
         }
         (ParameterKind::Array, _) if ARRAYS.contains(&oid) => {
-            out.put_slice(array(bytes).as_deref().unwrap_or(bytes))
+            out.put_slice(json_to_array_literal(bytes).as_deref().unwrap_or(bytes))
         }
         _ => out.put_slice(bytes),
     }
     IsNull::No
 }
 
-/// Converts a JSON array. `None`: it has an object or a rare control character, and the server will refuse the JSON.
-fn array(json: &[u8]) -> Option<Vec<u8>> {
+/// Converts a JSON array to a PostgreSQL array. `None` if it has an object or a rare control character; the server then
+/// fails.
+fn json_to_array_literal(json: &[u8]) -> Option<Vec<u8>> {
     let (mut out, mut bytes, mut in_string) = (Vec::with_capacity(json.len()), json.iter(), false);
     while let Some(byte) = bytes.next() {
         in_string ^= *byte == b'"';

@@ -1,4 +1,4 @@
-//! Rows in the text format, which every type has.
+//! Parses rows in PostgreSQL's text format, which every column type supports.
 
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::Oid;
@@ -18,30 +18,30 @@ const NUMERIC: Oid = 1700;
 const VOID: Oid = 2278;
 
 /// Returns the values of a row whose columns have these types; `None`: it is malformed.
-pub(crate) fn values(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
+pub(crate) fn parse_row(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
     let mut ranges = row.ranges();
     let next = |kind: &Oid| match ranges.next().ok()?? {
-        Some(range) => value(*kind, row.buffer().get(range)?),
+        Some(range) => parse_value(*kind, row.buffer().get(range)?),
         None => Some(Value::Null),
     };
     types.iter().map(next).collect()
 }
 
-/// The server reports a domain as its base type.
-fn value(kind: Oid, text: &[u8]) -> Option<Value> {
+/// Parses one column value. Domains need no special case, as the server reports their base type.
+fn parse_value(kind: Oid, text: &[u8]) -> Option<Value> {
     Some(match kind {
         BOOL => Value::Boolean(text == b"t"),
         INT2 | INT4 | INT8 => Value::Integer(str::from_utf8(text).ok()?.parse().ok()?),
         FLOAT4 | FLOAT8 | NUMERIC => Value::Decimal(str::from_utf8(text).ok()?.into()),
-        // Its empty text would be a password.
+        // `void` becomes NULL, because its empty text would be taken for an empty password.
         VOID => Value::Null,
-        BYTEA => Value::of_bytes(bytea(text)?),
-        _ => Value::of_bytes(text.to_vec()),
+        BYTEA => Value::from_bytes(decode_bytea(text)?),
+        _ => Value::from_bytes(text.to_vec()),
     })
 }
 
 /// Decodes both forms of the server's setting `bytea_output`: `hex` and `escape`.
-fn bytea(mut text: &[u8]) -> Option<Vec<u8>> {
+fn decode_bytea(mut text: &[u8]) -> Option<Vec<u8>> {
     let byte = |digits: &[u8], radix| u8::from_str_radix(str::from_utf8(digits).ok()?, radix).ok();
     if let Some(hex) = text.strip_prefix(b"\\x") {
         return hex.chunks(2).map(|digits| byte(digits, 16)).collect();

@@ -14,36 +14,36 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::sql::ROW_BYTES_MAX;
 
 const READ_BYTES: usize = 4 << 10;
-/// A buffer that has held more is freed afterwards.
+/// Maximum buffer capacity that is kept between exchanges. A larger buffer is freed.
 const KEPT_BYTES_MAX: usize = 2 << 20;
 
-pub(crate) struct Wire {
+pub(crate) struct MessageStream {
     stream: Box<dyn AsyncStream>,
     input: BytesMut,
-    /// Messages that are sent while the next one is awaited.
+    /// Encoded messages for the server. They are sent while the next incoming message is awaited.
     pub output: BytesMut,
     pub message_bytes_max: usize,
-    /// The number of its process that the server has given at the login.
+    /// The backend process id that the server has reported during the handshake.
     pub process_id: i32,
-    /// Proves the right to cancel a request of that process.
+    /// The secret that authorizes a cancel request for the backend process.
     pub secret_key: i32,
 }
 
 /// Reason why an exchange has failed.
-pub(crate) enum Trouble {
+pub(crate) enum ExchangeError {
     /// An error of the server, with its SQLSTATE.
     Server {
         code: String,
         message: String,
     },
     Broken(String),
-    /// The answer cannot be used. The rest of it was not read.
+    /// The response cannot be used, and the rest of it was not read.
     Useless(String),
 }
 
-impl Wire {
-    pub fn new(stream: Box<dyn AsyncStream>) -> Wire {
-        Wire {
+impl MessageStream {
+    pub fn new(stream: Box<dyn AsyncStream>) -> MessageStream {
+        MessageStream {
             stream,
             input: BytesMut::new(),
             output: BytesMut::new(),
@@ -53,8 +53,8 @@ impl Wire {
         }
     }
 
-    /// Sends the output, and returns the next message that is no notice and no error.
-    pub async fn next(&mut self) -> Result<Message, Trouble> {
+    /// Sends the output and returns the next message. Notices are skipped, and an error message becomes an `Err`.
+    pub async fn next(&mut self) -> Result<Message, ExchangeError> {
         let bytes_max = self.message_bytes_max;
         loop {
             match Header::parse(&self.input)?
@@ -62,9 +62,9 @@ impl Wire {
                 .map(Header::tag)
             {
                 Some(b'D') => {
-                    return Err(Trouble::Useless(format!("a row has more than {bytes_max} bytes")));
+                    return Err(ExchangeError::Useless(format!("a row has more than {bytes_max} bytes")));
                 }
-                Some(_) => return Err(Trouble::malformed()),
+                Some(_) => return Err(ExchangeError::malformed()),
                 None => {}
             }
             match Message::parse(&mut self.input)? {
@@ -73,19 +73,21 @@ impl Wire {
                     | Message::ParameterStatus(_)
                     | Message::NotificationResponse(_),
                 ) => {}
-                Some(Message::ErrorResponse(error)) => return Err(Trouble::of_server(&error)),
+                Some(Message::ErrorResponse(error)) => {
+                    return Err(ExchangeError::from_error_response(&error));
+                }
                 Some(message) => return Ok(message),
                 None => {
                     self.input.reserve(READ_BYTES);
                     if poll_fn(|context| self.poll_transfer(context)).await? == 0 {
-                        return Err(Trouble::Broken("the server has closed the connection".into()));
+                        return Err(ExchangeError::Broken("the server has closed the connection".into()));
                     }
                 }
             }
         }
     }
 
-    /// Reads while it writes: a server whose answers are not read stops reading a long pipeline.
+    /// Reads and writes at the same time, because a server whose responses are not read stops reading a long pipeline.
     fn poll_transfer(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let _is_sent = self.poll_send(context)?;
         pin!(self.stream.read_buf(&mut self.input)).poll(context)
@@ -106,33 +108,35 @@ impl Wire {
     }
 }
 
-impl Trouble {
-    pub fn malformed() -> Trouble {
-        Trouble::Broken("the server does not speak the protocol of PostgreSQL".into())
+impl ExchangeError {
+    pub fn malformed() -> ExchangeError {
+        ExchangeError::Broken("the server does not speak the protocol of PostgreSQL".into())
     }
 
-    fn of_server(error: &ErrorResponseBody) -> Trouble {
+    fn from_error_response(error: &ErrorResponseBody) -> ExchangeError {
         let field = |letter: u8| {
             let found = error.fields().find(|field| Ok(field.type_() == letter)).ok().flatten();
             found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default()
         };
-        Trouble::Server { code: field(b'C'), message: field(b'M') }
+        ExchangeError::Server { code: field(b'C'), message: field(b'M') }
     }
 
     pub fn into_reason(self) -> String {
-        // The message may be in any language, so the class of the code tells a refused account.
-        if let Trouble::Server { code, message } = &self
+        // The message may be in any language, so refused authentication is detected by the SQLSTATE class 28.
+        if let ExchangeError::Server { code, message } = &self
             && code.starts_with("28")
         {
             return format!("the server refuses the login: {message}");
         }
-        let (Trouble::Server { message: why, .. } | Trouble::Broken(why) | Trouble::Useless(why)) = self;
+        let (ExchangeError::Server { message: why, .. }
+        | ExchangeError::Broken(why)
+        | ExchangeError::Useless(why)) = self;
         why
     }
 }
 
-impl From<io::Error> for Trouble {
-    fn from(error: io::Error) -> Trouble {
-        Trouble::Broken(error.to_string())
+impl From<io::Error> for ExchangeError {
+    fn from(error: io::Error) -> ExchangeError {
+        ExchangeError::Broken(error.to_string())
     }
 }

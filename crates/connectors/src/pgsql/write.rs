@@ -1,6 +1,6 @@
 //! Batches of writes. A batch is one pipeline of statements with one Sync, so it is one transaction and takes one round trip.
 //!
-//! Statements are prepared under names, except behind a pooler, where each transaction may get another session.
+//! Named prepared statements are used, except behind a connection pooler, where each transaction may get another session.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,70 +13,70 @@ use tokio::time::Instant;
 
 use super::parameter::{ParameterType, bind};
 use super::row::{BYTEA, TEXT};
-use super::wire::Trouble;
+use super::wire::ExchangeError;
 use super::{LOST, OF_QUERY, OF_SERVER, OpenConnection, Postgresql, UNKNOWN};
 use crate::sql::{Database, ErrorClass, PREPARED_MAX, ROW_BYTES_MAX, Rows, Value, WriteError};
 
-/// The types of parameters are read again at this age. A prepared statement keeps them even if its table is altered.
+/// Age at which parameter types are read again. A prepared statement keeps its old types even if its table is altered.
 const TYPES_AGE_MAX: Duration = Duration::from_secs(1);
-/// The first type that is not built in.
+/// The lowest OID of user-defined types.
 const FIRST_CUSTOM: Oid = 16_384;
 const INDETERMINATE_DATATYPE: &str = "42P18";
 
-/// The knowledge of a connection about its session at the server.
+/// The state that a connection caches about its session at the server.
 #[derive(Default)]
 pub(super) struct Session {
-    /// `None` before the first write.
-    route: Option<Route>,
-    statements: HashMap<String, Described>,
-    /// Number of the prepared statements.
+    /// Whether the connection is direct or goes through a pooler; `None` before the first write.
+    route: Option<ConnectionRoute>,
+    statements: HashMap<String, DescribedStatement>,
+    /// Number of statements that have been prepared in this session.
     prepared: usize,
 }
 
-enum Route {
+enum ConnectionRoute {
     Direct,
-    /// Each transaction begins with this query, which sets its time limit.
+    /// Through a connection pooler. Each transaction begins with this query, which sets its timeouts.
     Pooled(String),
 }
 
-struct Described {
-    /// Of the parameters of one row.
+struct DescribedStatement {
+    /// The types of the parameters of one row.
     types: Vec<ParameterType>,
     at: Instant,
-    /// The names of its prepared statements, by their numbers of rows.
+    /// The names of the statement's prepared variants, keyed by their number of rows.
     names: HashMap<usize, String>,
 }
 
 /// The answer to a transaction.
 #[derive(Default)]
-struct Finished {
-    /// Of the parameters, if the server has described any.
+struct TransactionResult {
+    /// The types of the parameters, if the server has described any.
     types: Vec<Oid>,
     changed: usize,
 }
 
 impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
-        self.set_up(limit).await.map_err(classify)?;
+        self.prepare_session(limit).await.map_err(classify)?;
         let known = self.session.statements.remove_entry(rows.statement.0);
         let is_known =
             rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
         let (text, mut described) = known.unwrap_or_else(|| {
             (
                 rows.statement.0.to_owned(),
-                Described { types: Vec::new(), at: Instant::now(), names: HashMap::new() },
+                DescribedStatement { types: Vec::new(), at: Instant::now(), names: HashMap::new() },
             )
         });
         if !is_known {
-            self.describe(rows, &mut described).await?;
+            self.refresh_parameter_types(rows, &mut described).await?;
         }
         let mut written = self.execute(rows, &mut described).await.map_err(classify);
-        // The value may fit a column that has just got another type.
+        // Retry if the cached types were stale: the value may fit a column whose type has just changed.
         if is_known
             && written
                 .as_ref()
                 .is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
-            && self.describe(rows, &mut described).await?
+            && self.refresh_parameter_types(rows, &mut described).await?
         {
             written = self.execute(rows, &mut described).await.map_err(classify);
         }
@@ -84,23 +84,23 @@ impl OpenConnection {
         written.map(|changed| if rows.is_trial { changed } else { rows.count() })
     }
 
-    /// Sets the time limit, and makes room for statements.
-    async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
+    /// Sets the timeouts, and deallocates the prepared statements if there are too many.
+    async fn prepare_session(&mut self, limit: Duration) -> Result<(), ExchangeError> {
         if self.session.route.is_none() {
             let set_limit = |is_local| {
-                // The wait for a lock ends first, as its error does not blame a row.
+                // The lock timeout is shorter, so that a lock wait fails with an error that is not attributed to a row.
                 let [statement, lock] = [limit, limit * 7 / 8].map(|time| time.as_millis());
                 format!(
                     "SELECT set_config('statement_timeout', '{statement}', {is_local}), set_config('lock_timeout', '{lock}', {is_local})"
                 )
             };
-            // A pooler invents the number that it gives at the login.
-            let process = self.run("SELECT pg_backend_pid()", &[]).await?.number();
+            // Detect a pooler: the process id that it reports in the handshake is not that of the real backend.
+            let process = self.run("SELECT pg_backend_pid()", &[]).await?.first_number();
             self.session.route = Some(if process == Some(self.wire.process_id.into()) {
                 self.run(&set_limit(false), &[]).await?;
-                Route::Direct
+                ConnectionRoute::Direct
             } else {
-                Route::Pooled(set_limit(true))
+                ConnectionRoute::Pooled(set_limit(true))
             });
         }
         if self.session.prepared.max(self.session.statements.len()) >= PREPARED_MAX {
@@ -113,11 +113,18 @@ impl OpenConnection {
     }
 
     /// Reads the types of the parameters, and returns whether they have changed.
-    async fn describe(&mut self, rows: &Rows<'_>, described: &mut Described) -> Result<bool, WriteError> {
-        let types = self.types(rows, &described.types).await.map_err(|trouble| match classify(trouble) {
-            WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.because(why),
-            other => other,
-        })?;
+    async fn refresh_parameter_types(
+        &mut self,
+        rows: &Rows<'_>,
+        described: &mut DescribedStatement,
+    ) -> Result<bool, WriteError> {
+        let types =
+            self.infer_parameter_types(rows, &described.types).await.map_err(|trouble| {
+                match classify(trouble) {
+                    WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
+                    other => other,
+                }
+            })?;
         let has_changed = types != described.types;
         if has_changed {
             described.names.clear();
@@ -126,21 +133,21 @@ impl OpenConnection {
         Ok(has_changed)
     }
 
-    async fn types(
+    async fn infer_parameter_types(
         &mut self,
         rows: &Rows<'_>,
         former: &[ParameterType],
-    ) -> Result<Vec<ParameterType>, Trouble> {
-        let text = rows.statement.text(1, Postgresql::parameter);
+    ) -> Result<Vec<ParameterType>, ExchangeError> {
+        let text = rows.statement.to_sql(1, Postgresql::placeholder);
         let mut declared: Vec<_> = former.iter().map(|it| it.declared).collect();
         declared.resize(rows.width, UNKNOWN);
         let inferred = loop {
             self.begin()?;
             frontend::parse("", &text, declared.iter().copied(), &mut self.wire.output)?;
             frontend::describe(b'S', "", &mut self.wire.output)?;
-            match self.finish().await.map(|answer| answer.types) {
+            match self.sync_and_wait().await.map(|answer| answer.types) {
                 Ok(inferred) if inferred.len() == rows.width => break inferred,
-                Ok(_) => return Err(Trouble::malformed()),
+                Ok(_) => return Err(ExchangeError::malformed()),
                 Err(trouble) => {
                     let open = untyped_parameter(&trouble).and_then(|index| declared.get_mut(index));
                     *open.filter(|oid| **oid == UNKNOWN).ok_or(trouble)? = TEXT;
@@ -158,7 +165,7 @@ impl OpenConnection {
         Ok(types)
     }
 
-    async fn is_domain_of_bytes(&mut self, oid: Oid) -> Result<bool, Trouble> {
+    async fn is_domain_of_bytes(&mut self, oid: Oid) -> Result<bool, ExchangeError> {
         let query = format!("SELECT typsend = 'byteasend'::regproc FROM pg_type WHERE oid = {oid}");
         Ok(self.run(&query, &[]).await?.rows == [[Value::Boolean(true)]])
     }
@@ -167,19 +174,19 @@ impl OpenConnection {
     async fn execute(
         &mut self,
         rows: &Rows<'_>,
-        Described { types, names, .. }: &mut Described,
-    ) -> Result<usize, Trouble> {
+        DescribedStatement { types, names, .. }: &mut DescribedStatement,
+    ) -> Result<usize, ExchangeError> {
         let parse = |name: &str, count: usize, out: &mut _| {
             let oids = types.iter().map(|it| it.oid).cycle().take(count * rows.width);
-            frontend::parse(name, &rows.statement.text(count, Postgresql::parameter), oids, out)
+            frontend::parse(name, &rows.statement.to_sql(count, Postgresql::placeholder), oids, out)
         };
         for (count, _) in rows.chunks() {
-            if matches!(self.session.route, Some(Route::Direct)) && !names.contains_key(&count) {
+            if matches!(self.session.route, Some(ConnectionRoute::Direct)) && !names.contains_key(&count) {
                 self.session.prepared += 1;
                 let name = format!("s{}", self.session.prepared);
                 self.begin()?;
                 parse(&name, count, &mut self.wire.output)?;
-                self.finish().await?;
+                self.sync_and_wait().await?;
                 names.insert(count, name);
             }
         }
@@ -193,21 +200,22 @@ impl OpenConnection {
             bind(name, parameters, types, out)?;
             frontend::execute("", 0, out)?;
         }
-        // `BEGIN` takes in the statements before it. Coming last, it leaves no transaction open after an error.
-        // Deferred triggers would run only at a commit. Outside a block the command that runs them causes a warning.
+        // `BEGIN` includes the preceding statements of the pipeline. It comes last, so that an error leaves no transaction
+        // open.
+        // Run deferred triggers now, as there is no commit. The `DO` block avoids a warning from `SET CONSTRAINTS`.
         let ending = ["DO $$BEGIN SET CONSTRAINTS ALL IMMEDIATE; END$$", "BEGIN", "ROLLBACK"];
         for command in ending.into_iter().filter(|_| rows.is_trial && rows.count() > 0) {
             frontend::parse("", command, [], out)?;
             bind("", &[], &[], out)?;
             frontend::execute("", 0, out)?;
         }
-        self.finish().await.map(|answer| answer.changed)
+        self.sync_and_wait().await.map(|answer| answer.changed)
     }
 
-    /// Begins the messages of a transaction.
-    fn begin(&mut self) -> Result<(), Trouble> {
+    /// Starts the messages of a transaction. Behind a pooler, the first message sets the timeouts.
+    fn begin(&mut self) -> Result<(), ExchangeError> {
         self.is_idle = false;
-        if let Some(Route::Pooled(set_limit)) = &self.session.route {
+        if let Some(ConnectionRoute::Pooled(set_limit)) = &self.session.route {
             frontend::parse("", set_limit, [], &mut self.wire.output)?;
             bind("", &[], &[], &mut self.wire.output)?;
             frontend::execute("", 0, &mut self.wire.output)?;
@@ -216,11 +224,11 @@ impl OpenConnection {
     }
 
     /// Sends the messages, and waits for the commit.
-    async fn finish(&mut self) -> Result<Finished, Trouble> {
+    async fn sync_and_wait(&mut self) -> Result<TransactionResult, ExchangeError> {
         frontend::sync(&mut self.wire.output);
         // Errors and returned rows may quote the values, also several times and with escapes.
         self.wire.message_bytes_max = ROW_BYTES_MAX + 8 * self.wire.output.len();
-        let mut finished = Finished::default();
+        let mut finished = TransactionResult::default();
         let answer = loop {
             match self.wire.next().await {
                 Ok(Message::ParameterDescription(described)) => {
@@ -234,36 +242,36 @@ impl OpenConnection {
                 Err(trouble) => break Err(trouble),
             }
         };
-        let answer = self.conclude(answer).await;
+        let answer = self.finish_exchange(answer).await;
         self.wire.shrink();
         answer
     }
 }
 
-/// Reads a tag such as `INSERT 0 1`. The rows of a `SELECT` do not say whether its function has written any.
+/// Parses the row count of a tag such as `INSERT 0 1`. `None` for `SELECT`, whose count does not tell what was written.
 fn changed_rows(tag: &str) -> Option<usize> {
     tag.rsplit_once(' ').filter(|(command, _)| *command != "SELECT")?.1.parse().ok()
 }
 
-/// Returns the index of a parameter that may have any type, as an argument of `concat` may.
-fn untyped_parameter(trouble: &Trouble) -> Option<usize> {
-    let Trouble::Server { code, message } = trouble else { return None };
+/// Returns the index of the parameter whose type the server could not infer, such as an argument of `concat`.
+fn untyped_parameter(trouble: &ExchangeError) -> Option<usize> {
+    let ExchangeError::Server { code, message } = trouble else { return None };
     let (_, behind) = message.split_once('$').filter(|_| code == INDETERMINATE_DATATYPE)?;
     behind.split(|it: char| !it.is_ascii_digit()).next()?.parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// The codes: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
-fn classify(trouble: Trouble) -> WriteError {
+/// Classifies an error by its SQLSTATE: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
+fn classify(trouble: ExchangeError) -> WriteError {
     let (code, message) = match trouble {
-        Trouble::Server { code, message } => (code, message),
-        Trouble::Broken(why) => return ErrorClass::Server.because(why),
-        Trouble::Useless(why) => return ErrorClass::Unknown.because(why),
+        ExchangeError::Server { code, message } => (code, message),
+        ExchangeError::Broken(why) => return ErrorClass::Server.into_error(why),
+        ExchangeError::Useless(why) => return ErrorClass::Unknown.into_error(why),
     };
     let is_in = |classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
     let class = match code.as_str() {
         // An exhausted sequence fails every row.
         "2200H" => ErrorClass::Server,
-        // The partition for the present month is missing for every row.
+        // A missing table partition, such as that of the current month, fails every row.
         "23514" if message.starts_with("no partition") => ErrorClass::Denied,
         // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
         _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
@@ -284,10 +292,10 @@ fn classify(trouble: Trouble) -> WriteError {
         // A standby, or a session with other prepared statements than ours. Both need a new connection.
         "25006" | "26000" | "42P05" => ErrorClass::Server,
         _ if is_in(&LOST) || is_in(&OF_SERVER) => ErrorClass::Server,
-        // The check of a statement does not show that the result of a prepared one has other columns now.
+        // A prepared statement's result may have other columns now. A check of the statement's text would not detect that.
         "0A000" => ErrorClass::Unknown,
         _ if is_in(&OF_QUERY) => ErrorClass::Statement,
         _ => ErrorClass::Unknown,
     };
-    class.because(format!("error {code}: {message}"))
+    class.into_error(format!("error {code}: {message}"))
 }

@@ -1,5 +1,5 @@
-//! Runs lapin on a stream of ours. Its own TLS would check certificates by other rules, and would change the features of rustls for the
-//! listeners too.
+//! Runs lapin on a stream that this crate opens. lapin's own TLS would check certificates by other rules, and would change
+//! the features of rustls for the listeners too.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -20,12 +20,12 @@ use tokio::io::ReadBuf;
 
 use crate::server::Server;
 
-/// Ends the connection when it is dropped, and with it the thread of lapin. lapin itself would wait for a server that hangs.
-pub(super) struct Socket(TcpStream);
+/// Shuts the socket down when dropped, which also ends lapin's thread. lapin itself would wait for a server that hangs.
+pub(super) struct ShutdownOnDrop(TcpStream);
 
-impl Drop for Socket {
+impl Drop for ShutdownOnDrop {
     fn drop(&mut self) {
-        // The server may have closed it already.
+        // An error is ignored, as the server may have closed the socket already.
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }
@@ -35,10 +35,10 @@ pub(super) async fn connect(
     server: &Server,
     uri: AMQPUri,
     name: &str,
-) -> lapin::Result<(Connection, Socket)> {
+) -> lapin::Result<(Connection, ShutdownOnDrop)> {
     let plain = server.connect().await.map_err(io::Error::other)?;
-    let socket = Socket(plain.as_fd().try_clone_to_owned()?.into());
-    let stream = Mutex::new(Some(Stream(server.encrypt(plain).await.map_err(io::Error::other)?)));
+    let socket = ShutdownOnDrop(plain.as_fd().try_clone_to_owned()?.into());
+    let stream = Mutex::new(Some(Stream(server.upgrade_to_tls(plain).await.map_err(io::Error::other)?)));
     let take_stream = async move |_, _| {
         stream
             .lock()
@@ -46,16 +46,16 @@ pub(super) async fn connect(
             .map(AsyncTcpStream::Plain)
             .ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected).into())
     };
-    let runtime = Runtime::new(RuntimeParts::new(Tokio::current(), Timers(Tokio::current())));
+    let runtime = Runtime::new(RuntimeParts::new(Tokio::current(), TimerReactor(Tokio::current())));
     let properties = ConnectionProperties::default().with_connection_name(name.into());
     Ok((Connection::connector(uri, runtime, take_stream, properties).await?, socket))
 }
 
-/// A reactor that names the type of our stream, and opens none.
+/// A reactor for lapin that provides only timers. It declares the stream type, but never opens a stream.
 #[derive(Clone, Debug)]
-struct Timers(Tokio);
+struct TimerReactor(Tokio);
 
-impl Reactor for Timers {
+impl Reactor for TimerReactor {
     type TcpStream = Stream;
     type Sleep = tokio::time::Sleep;
 
@@ -76,7 +76,7 @@ impl Reactor for Timers {
     }
 }
 
-/// A stream of Tokio with the traits of `futures`.
+/// Adapts a Tokio stream to the I/O traits of `futures`.
 struct Stream(Box<dyn AsyncStream>);
 
 impl AsyncRead for Stream {

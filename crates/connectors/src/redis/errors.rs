@@ -5,9 +5,9 @@ use crate::fault::Fault;
 /// Codes of errors that concern the server, whatever the key is.
 pub(super) const SERVER_ERRORS: [&str; 9] =
     ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
-/// Further codes with which a server takes no write for the moment.
+/// Further error codes with which a server temporarily refuses writes.
 const NOT_NOW: [&str; 6] = ["ASK", "MOVED", "NOREPLICAS", "NOSCRIPT", "READONLY", "TRYAGAIN"];
-/// Beginnings of the errors that no repetition mends. Most errors have the code `ERR`, so the text decides.
+/// Prefixes of the errors that a retry cannot fix. Most errors have the code `ERR`, so the text decides.
 const OF_COMMAND: [&str; 20] = [
     "CROSSSLOT",
     "INVALIDOBJ",
@@ -33,8 +33,8 @@ const OF_COMMAND: [&str; 20] = [
 ];
 
 /// Classifies the error of a write.
-pub(super) fn fault(error: &[u8]) -> Fault {
-    let text = shortened(error);
+pub(super) fn classify_error(error: &[u8]) -> Fault {
+    let text = safe_error_text(error);
     let code = text.split(' ').next().unwrap_or_default();
     let cause = format!("Redis answers {text}");
     if SERVER_ERRORS.contains(&code)
@@ -56,7 +56,7 @@ pub fn is_denial(cause: &str) -> bool {
         .any(|words| cause.contains(words))
 }
 
-/// Returns the text of an error. The arguments of an unknown command may be a password.
-pub(super) fn shortened(error: &[u8]) -> String {
+/// Returns the text of an error, truncated and without the arguments of an unknown command, which may be a password.
+pub(super) fn safe_error_text(error: &[u8]) -> String {
     String::from_utf8_lossy(error).split(", with args").next().unwrap_or_default().chars().take(200).collect()
 }

@@ -1,47 +1,47 @@
-//! Finds the server that takes a write: the only one, the one that sentinels name, or the owner of a slot.
+//! Finds the server for a write: the single server, the master that sentinels name, or the owner of a cluster slot.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::{RedisServers, ServerAddress};
-use net::dial::hedge;
+use net::dial::run_hedged_attempts;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::errors::{fault, shortened};
+use super::errors::{classify_error, safe_error_text};
 use super::pool::Pool;
 use super::wire::{Replies, Request, Token};
 use crate::fault::Fault;
 
-/// Silence of a sentinel or node until the next one is asked too.
+/// Time to wait for a sentinel's or node's answer before the next is asked in parallel.
 const HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// A replaced master goes on confirming writes for some seconds, and then loses them. So the sentinels are asked often.
+/// Age at which the sentinels are asked again. A replaced master confirms writes for some seconds, and then loses them.
 const MASTER_AGE_MAX: Duration = Duration::from_millis(500);
 /// Longest wait for the sentinels while a master is known.
 const SENTINEL_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) type Address = Arc<ServerAddress>;
 
-pub(super) struct Masters {
+pub(super) struct MasterLocator {
     pub kind: RedisServers,
     /// The addresses in the settings.
     seeds: Vec<Address>,
     pub pool: Pool,
     sentinels: Pool,
-    known: Mutex<Known>,
+    known: Mutex<KnownMasters>,
 }
 
 #[derive(Default)]
-struct Known {
-    /// Gets the commands for which `of_slots` has no node. The time is that of the last search.
+struct KnownMasters {
+    /// The server for commands whose slot is not in `of_slots`, and the time of the last search for it.
     default: Option<(Address, Instant)>,
     of_slots: HashMap<u16, Address>,
 }
 
-impl Masters {
-    pub fn new(kind: RedisServers, seeds: Vec<Address>, pool: Pool, sentinels: Pool) -> Masters {
-        Masters { kind, seeds, pool, sentinels, known: Mutex::default() }
+impl MasterLocator {
+    pub fn new(kind: RedisServers, seeds: Vec<Address>, pool: Pool, sentinels: Pool) -> MasterLocator {
+        MasterLocator { kind, seeds, pool, sentinels, known: Mutex::default() }
     }
 
     /// Returns the master. In a cluster it is any working node, which redirects the commands for other nodes.
@@ -55,22 +55,22 @@ impl Masters {
             _ => false,
         };
         if is_stale {
-            // The known master stays in use while the sentinels are slow or away.
+            // The known master stays in use while the sentinels are slow or unreachable.
             let masters = self.clone();
-            let _ = timeout(SENTINEL_WAIT, tokio::spawn(async move { masters.search().await })).await;
+            let _ = timeout(SENTINEL_WAIT, tokio::spawn(async move { masters.find_master().await })).await;
         }
         let default = self.known.lock().default.clone();
         match default {
             Some((address, _)) => Ok(address),
-            None => self.search().await,
+            None => self.find_master().await,
         }
     }
 
-    pub fn of_slot(&self, slot: u16) -> Option<Address> {
+    pub fn slot_owner(&self, slot: u16) -> Option<Address> {
         self.known.lock().of_slots.get(&slot).cloned()
     }
 
-    pub fn learn(&self, slot: u16, node: ServerAddress) {
+    pub fn record_slot_owner(&self, slot: u16, node: ServerAddress) {
         self.known.lock().of_slots.insert(slot, Arc::new(node));
     }
 
@@ -83,18 +83,24 @@ impl Masters {
     }
 
     /// Asks the servers until one that takes writes is found.
-    pub async fn search(&self) -> Result<Address, String> {
+    pub async fn find_master(&self) -> Result<Address, String> {
         let others: HashSet<_> =
             self.known.lock().of_slots.values().filter(|node| !self.seeds.contains(node)).cloned().collect();
         let all: Vec<_> = self.seeds.iter().cloned().chain(others).collect();
         let mut errors = Vec::new();
-        let found = hedge(all.len(), HEDGE_DELAY, |index| self.search_at(&all[index]), &mut errors).await;
+        let found = run_hedged_attempts(
+            all.len(),
+            HEDGE_DELAY,
+            |index| self.find_master_via(&all[index]),
+            &mut errors,
+        )
+        .await;
         let found = found.ok_or_else(|| errors.join("; "))?;
         self.known.lock().default = Some((found.clone(), Instant::now()));
         Ok(found)
     }
 
-    async fn search_at(&self, address: &Address) -> Result<Address, String> {
+    async fn find_master_via(&self, address: &Address) -> Result<Address, String> {
         let found = match &self.kind {
             RedisServers::Single => self.check_master(address).await.map(|()| address.clone()),
             RedisServers::Cluster => self.check_node(address).await.map(|()| address.clone()),
@@ -106,11 +112,11 @@ impl Masters {
     async fn ask_sentinel(&self, sentinel: &ServerAddress, name: &str) -> Result<Address, String> {
         let bytes = self
             .sentinels
-            .ask(sentinel, &Request::of(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]))
+            .send_request(sentinel, &Request::from_command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]))
             .await?;
         let mut reply = Replies(&bytes);
         let master = match (reply.next(), reply.next_text(), reply.next_text().map(str::parse)) {
-            (Some(Token::Error(error)), ..) => return Err(shortened(error)),
+            (Some(Token::Error(error)), ..) => return Err(safe_error_text(error)),
             (_, Some(host), Some(Ok(port))) => ServerAddress { host: host.to_owned(), port },
             _ => return Err(format!("this sentinel does not know the master {name:?}")),
         };
@@ -120,22 +126,26 @@ impl Masters {
     }
 
     async fn check_master(&self, address: &ServerAddress) -> Result<(), String> {
-        let mut request = Request::of(&["ROLE"]);
+        let mut request = Request::from_command(&["ROLE"]);
         request.add(&["PING"]);
-        Replies(&self.pool.ask(address, &request).await?).try_for_each(|token| match token {
+        Replies(&self.pool.send_request(address, &request).await?).try_for_each(|token| match token {
             Token::Text(b"slave" | b"sentinel") => Err("it is not a master".into()),
-            // An account needs no right to these commands.
-            Token::Error(error) if matches!(fault(error), Fault::NoAnswer(_)) => Err(shortened(error)),
+            // Other errors are ignored, because the account need not have permission for `ROLE` and `PING`.
+            Token::Error(error) if matches!(classify_error(error), Fault::NoAnswer(_)) => {
+                Err(safe_error_text(error))
+            }
             _ => Ok(()),
         })
     }
 
     async fn check_node(&self, address: &ServerAddress) -> Result<(), String> {
-        match Replies(&self.pool.ask(address, &Request::of(&["CLUSTER", "INFO"])).await?).next() {
+        match Replies(&self.pool.send_request(address, &Request::from_command(&["CLUSTER", "INFO"])).await?)
+            .next()
+        {
             Some(Token::Text(info)) if info.starts_with(b"cluster_state:fail") => {
                 Err("the cluster is down".into())
             }
-            Some(Token::Error(error)) if !error.starts_with(b"NOPERM") => Err(shortened(error)),
+            Some(Token::Error(error)) if !error.starts_with(b"NOPERM") => Err(safe_error_text(error)),
             _ => Ok(()),
         }
     }

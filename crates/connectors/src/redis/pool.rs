@@ -8,7 +8,7 @@ use net::dial::AsyncStream;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::errors::shortened;
+use super::errors::safe_error_text;
 use super::wire::{Replies, Request, Token};
 use crate::server::Server;
 
@@ -20,7 +20,7 @@ type Stream = Box<dyn AsyncStream>;
 pub(super) struct Pool {
     /// The TLS and the time limits for all addresses.
     template: Server,
-    /// The first commands on a connection.
+    /// The commands that are sent first on each new connection, such as authentication.
     login: Request,
     idle: Mutex<HashMap<ServerAddress, Vec<Stream>>>,
 }
@@ -30,21 +30,21 @@ impl Pool {
         Pool { template, login, idle: Mutex::default() }
     }
 
-    /// Returns a reply for each command. The connection ends unless all have arrived.
-    pub async fn ask(&self, address: &ServerAddress, request: &Request) -> Result<Vec<u8>, String> {
+    /// Sends a request and returns one reply for each command. The connection is closed unless all replies arrive.
+    pub async fn send_request(&self, address: &ServerAddress, request: &Request) -> Result<Vec<u8>, String> {
         let asking = async {
             let mut stream = match self.take_idle(address) {
                 Some(idle) => idle,
                 // The box keeps the large state of a TLS handshake out of the future of each batch.
                 None => Box::pin(self.open(address)).await?,
             };
-            let Answer { replies, has_surplus } = exchange(&mut stream, request).await?;
+            let ReceivedReplies { replies, has_surplus } = exchange(&mut stream, request).await?;
             if !has_surplus {
                 self.idle.lock().entry(address.clone()).or_default().push(stream);
             }
             Ok(replies)
         };
-        self.template.limits.answering(asking).await.flatten().inspect_err(|_| self.forget(address))
+        self.template.limits.with_answer_timeout(asking).await.flatten().inspect_err(|_| self.forget(address))
     }
 
     /// Closes the idle connections to a server, whose name may have another address by now.
@@ -53,7 +53,7 @@ impl Pool {
     }
 
     /// Frees the connections that their servers have closed.
-    pub fn sweep(&self) {
+    pub fn remove_closed(&self) {
         self.idle.lock().retain(|_, streams| {
             streams.retain_mut(is_open);
             !streams.is_empty()
@@ -68,10 +68,10 @@ impl Pool {
 
     async fn open(&self, address: &ServerAddress) -> Result<Stream, String> {
         let server = Server { address: address.clone(), ..self.template.clone() };
-        let mut stream = server.encrypt(server.connect().await?).await?;
+        let mut stream = server.upgrade_to_tls(server.connect().await?).await?;
         for token in Replies(&exchange(&mut stream, &self.login).await?.replies) {
             if let Token::Error(error) = token {
-                return Err(shortened(error));
+                return Err(safe_error_text(error));
             }
         }
         Ok(stream)
@@ -82,14 +82,14 @@ fn is_open(stream: &mut Stream) -> bool {
     stream.read_u8().now_or_never().is_none()
 }
 
-pub(super) struct Answer {
-    /// Exactly one for each command.
+pub(super) struct ReceivedReplies {
+    /// The bytes of exactly one reply for each command.
     pub replies: Vec<u8>,
-    /// The server has sent more. The rest of that would pass for the replies to the next request.
+    /// True if the server has sent extra bytes. Their remainder would be mistaken for the replies to the next request.
     has_surplus: bool,
 }
 
-pub(super) async fn exchange(stream: &mut Stream, request: &Request) -> Result<Answer, String> {
+pub(super) async fn exchange(stream: &mut Stream, request: &Request) -> Result<ReceivedReplies, String> {
     stream.write_all(&request.bytes).await.map_err(|why| why.to_string())?;
     stream.flush().await.map_err(|why| why.to_string())?;
     let (mut bytes, mut passed, mut missing) = (Vec::new(), 0, request.commands);
@@ -102,20 +102,20 @@ pub(super) async fn exchange(stream: &mut Stream, request: &Request) -> Result<A
         let (seen, read) = (bytes.len(), stream.read_buf(&mut bytes).await);
         if !matches!(read, Ok(1..)) {
             return Err(match (Replies(&bytes).last(), read) {
-                (Some(Token::Error(farewell)), _) => shortened(farewell),
+                (Some(Token::Error(farewell)), _) => safe_error_text(farewell),
                 (_, Err(why)) => why.to_string(),
                 _ => "the server has closed the connection".into(),
             });
         }
-        // Each token begins with a line. Without this test a long one would be searched again for each piece.
+        // Each token begins with a line. This check avoids scanning a long line again after each read.
         if !has_line && !bytes[seen..].contains(&b'\n') {
             continue;
         }
         let mut replies = Replies(&bytes[passed..]);
-        missing = replies.pass(missing).ok_or("the server does not speak the protocol of Redis")?;
+        missing = replies.skip_replies(missing).ok_or("the server does not speak the protocol of Redis")?;
         (passed, has_line) = (bytes.len() - replies.0.len(), replies.0.contains(&b'\n'));
     }
     let has_surplus = passed < bytes.len();
     bytes.truncate(passed);
-    Ok(Answer { replies: bytes, has_surplus })
+    Ok(ReceivedReplies { replies: bytes, has_surplus })
 }

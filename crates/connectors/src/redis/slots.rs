@@ -4,8 +4,8 @@ use config::ServerAddress;
 
 const SLOTS: u16 = 16_384;
 
-/// Returns the slot of a key: the CRC16 of its part in braces, or of all of it.
-pub(super) fn slot(key: impl AsRef<[u8]>) -> u16 {
+/// Returns the hash slot of a key: the CRC16 of its hash tag (the part in braces), or of the whole key.
+pub(super) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
     let key = key.as_ref();
     let opened = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
     let tag =
@@ -17,7 +17,7 @@ pub(super) fn slot(key: impl AsRef<[u8]>) -> u16 {
     crc % SLOTS
 }
 
-/// Returns the first key of a command. If another argument is the key, the nodes correct this.
+/// Returns the first key of a command. If this guess is wrong, the cluster redirects the command.
 pub(super) fn first_key<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> &'a [u8] {
     let skipped = match words.next().unwrap_or_default() {
         b"EVAL" | b"EVALSHA" | b"FCALL" => 2,
@@ -27,8 +27,8 @@ pub(super) fn first_key<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> &'a [u
     words.nth(skipped).unwrap_or_default()
 }
 
-/// Returns the address that a node has named. Without a host it is that of the node itself.
-pub(super) fn named_by(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
+/// Parses the address in a redirect from `node`. An empty host means the host of `node` itself.
+pub(super) fn parse_redirect_address(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
     let (host, port) = address.rsplit_once(':')?;
     let host = if host.is_empty() { &node.host } else { host };
     Some(ServerAddress { host: host.to_owned(), port: port.parse().ok()? })
@@ -40,17 +40,17 @@ mod tests {
 
     #[test]
     fn keys_have_the_slots_of_the_specification() {
-        assert_eq!(slot("123456789"), 0x31C3 % SLOTS);
-        assert_eq!(slot("{user1000}.following"), slot("user1000"));
-        assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
-        assert_eq!(slot("foo{}{bar}"), 8363);
+        assert_eq!(hash_slot("123456789"), 0x31C3 % SLOTS);
+        assert_eq!(hash_slot("{user1000}.following"), hash_slot("user1000"));
+        assert_eq!(hash_slot("foo{{bar}}zap"), hash_slot("{bar"));
+        assert_eq!(hash_slot("foo{}{bar}"), 8363);
     }
 
     #[test]
     fn nodes_name_others() {
         let node = |host: &str, port| ServerAddress { host: host.into(), port };
-        assert_eq!(named_by(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
-        assert_eq!(named_by(&node("h", 1), ":7000"), Some(node("h", 7000)));
-        assert_eq!(named_by(&node("h", 1), "x"), None);
+        assert_eq!(parse_redirect_address(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
+        assert_eq!(parse_redirect_address(&node("h", 1), ":7000"), Some(node("h", 7000)));
+        assert_eq!(parse_redirect_address(&node("h", 1), "x"), None);
     }
 }

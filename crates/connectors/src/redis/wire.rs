@@ -8,7 +8,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn of(words: &[&str]) -> Request {
+    pub fn from_command(words: &[&str]) -> Request {
         let mut request = Request::default();
         request.add(words);
         request
@@ -35,33 +35,33 @@ impl Request {
     }
 }
 
-/// A reply, or the beginning of one.
+/// A RESP2 token: a whole reply, or the header of an array reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token<'a> {
     /// A status, a string, or the digits of a number.
     Text(&'a [u8]),
     Error(&'a [u8]),
     Nil,
-    /// So many replies follow as the elements.
+    /// The header of an array. This many replies follow as its elements.
     Array(u32),
     Invalid,
 }
 
-/// Bytes from a server. The iterator ends before an incomplete token.
+/// An iterator over the tokens in the bytes from a server. It ends before an incomplete token.
 pub(super) struct Replies<'a>(pub &'a [u8]);
 
 impl<'a> Replies<'a> {
     /// Returns the first token of the next reply, and skips its elements.
-    pub fn next_whole(&mut self) -> Option<Token<'a>> {
+    pub fn next_reply(&mut self) -> Option<Token<'a>> {
         let first = self.next()?;
         if let Token::Array(elements) = first {
-            self.pass(elements as usize)?;
+            self.skip_replies(elements as usize)?;
         }
         Some(first)
     }
 
     /// Skips replies. Returns the number of replies and elements that have not arrived yet; `None`: the bytes are not RESP2.
-    pub fn pass(&mut self, mut missing: usize) -> Option<usize> {
+    pub fn skip_replies(&mut self, mut missing: usize) -> Option<usize> {
         while missing > 0 {
             missing = match self.next() {
                 None => break,
@@ -83,7 +83,8 @@ impl<'a> Iterator for Replies<'a> {
     type Item = Token<'a>;
 
     fn next(&mut self) -> Option<Token<'a>> {
-        // The line of an incomplete string is read again with each piece, so it may not be padded with zeros.
+        // Limit a length to 10 digits: an incomplete string's header is parsed again after each read, so zero padding would
+        // cost time.
         let length =
             |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u32>().ok().filter(|_| digits.len() <= 10);
         let (line, mut rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'\n')? + 1);
@@ -110,7 +111,7 @@ mod tests {
     #[test]
     fn a_line_end_stays_within_its_argument() {
         assert_eq!(
-            Request::of(&["SET", "", "a\r\nb"]).bytes,
+            Request::from_command(&["SET", "", "a\r\nb"]).bytes,
             b"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\na\r\nb\r\n"
         );
     }
@@ -120,19 +121,19 @@ mod tests {
         let bytes = b"+OK\r\n*3\r\n$4\r\n-\r\n-\r\n*1\r\n:1\r\n$-1\r\n-ERR no\r\n";
         for cut in 0..bytes.len() {
             let mut first = Replies(&bytes[..cut]);
-            let missing = first.pass(3).unwrap();
+            let missing = first.skip_replies(3).unwrap();
             let mut second = Replies(&bytes[cut - first.0.len()..]);
-            assert_eq!((missing > 0, second.pass(missing), second.0.len()), (true, Some(0), 0));
+            assert_eq!((missing > 0, second.skip_replies(missing), second.0.len()), (true, Some(0), 0));
         }
         let mut replies = Replies(bytes);
         let expected = [Token::Text(b"OK"), Token::Array(3), Token::Error(b"ERR no")];
-        assert_eq!(expected.map(|_| replies.next_whole().unwrap()), expected);
+        assert_eq!(expected.map(|_| replies.next_reply().unwrap()), expected);
     }
 
     #[test]
     fn another_protocol_is_noticed() {
         for text in ["HTTP/1.1 400\r\n", "\n", "$x\r\n", "$1\r\nabc", "*99999999999\r\n"] {
-            assert_eq!(Replies(text.as_bytes()).pass(1), None, "{text}");
+            assert_eq!(Replies(text.as_bytes()).skip_replies(1), None, "{text}");
         }
     }
 }

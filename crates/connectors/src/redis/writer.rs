@@ -1,7 +1,8 @@
-//! Writes batches of commands, and keeps the order of the commands for each slot. Without a cluster all keys have one slot.
+//! Writes batches of Redis commands, and keeps their order within each hash slot. Without a cluster all keys share one slot.
 //!
-//! In a plain pipeline a command may get `OOM`, `LOADING`, `READONLY` or `MOVED` while the next one is executed. So the commands of a slot
-//! are a transaction, which Redis admits as a whole or not at all. The commands of a refused transaction then go one by one.
+//! In a plain pipeline a command may get `OOM`, `LOADING`, `READONLY` or `MOVED` while the next command is executed. So the
+//! commands of a slot form a transaction, which Redis accepts or refuses as a whole. If it is refused, its commands are sent
+//! one by one.
 
 use std::iter::repeat_n;
 use std::sync::Arc;
@@ -11,15 +12,15 @@ use config::{RedisServers, Secret, ServerAddress};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use super::errors::{fault, shortened};
-use super::masters::{Address, Masters};
+use super::errors::{classify_error, safe_error_text};
+use super::masters::{Address, MasterLocator};
 use super::pool::Pool;
-use super::slots::{first_key, named_by, slot};
+use super::slots::{first_key, hash_slot, parse_redirect_address};
 use super::wire::{Replies, Request, Token};
-use crate::fault::{Fault, Written};
+use crate::fault::{Fault, ItemWriteResult};
 use crate::server::{NO_ANSWER, Server};
 
-/// Most redirections in a row.
+/// Maximum number of consecutive cluster redirections.
 const REDIRECTIONS_MAX: u8 = 5;
 
 pub struct WriterOptions<'a> {
@@ -28,25 +29,26 @@ pub struct WriterOptions<'a> {
     pub username: Option<&'a str>,
     pub password: Option<Secret>,
     pub sentinel_password: Option<Secret>,
-    /// Most batches at a time.
+    /// Maximum number of concurrent batches.
     pub pool_size: usize,
-    /// A write counts when so many replicas have it.
+    /// Number of replicas that must confirm a write (`WAIT`) before it counts as done.
     pub replicas: u64,
 }
 
 pub struct Writer {
-    masters: Arc<Masters>,
+    masters: Arc<MasterLocator>,
     permits: Semaphore,
     replicas: u64,
     replica_wait_ms: u128,
-    /// Without this memory each attempt would add a copy of its batch while the replicas are away.
+    /// True if the last `WAIT` failed, so replicas are checked first. Otherwise each retry would write another copy of its
+    /// batch.
     lacks_replicas: AtomicBool,
 }
 
 /// The commands of one slot that have no result yet.
-struct Run<'a> {
+struct SlotCommands<'a> {
     slot: u16,
-    /// Slots, and indexes into the batch.
+    /// The hash slot and the batch index of each command.
     commands: &'a [(u16, usize)],
     is_one_by_one: bool,
     /// The node to which the key of the first command has migrated.
@@ -57,15 +59,15 @@ struct Run<'a> {
 impl Writer {
     /// `servers` is not empty.
     pub fn new(servers: &[Server], options: WriterOptions<'_>) -> Writer {
-        let mut login = auth(options.username, options.password.as_ref());
+        let mut login = auth_request(options.username, options.password.as_ref());
         if options.database != 0 && options.servers != RedisServers::Cluster {
             login.add(&["SELECT", &options.database.to_string()]);
         }
         let pool = Pool::new(servers[0].clone(), login);
-        let sentinels = Pool::new(servers[0].clone(), auth(None, options.sentinel_password.as_ref()));
+        let sentinels = Pool::new(servers[0].clone(), auth_request(None, options.sentinel_password.as_ref()));
         let seeds = servers.iter().map(|server| Arc::new(server.address.clone())).collect();
         Writer {
-            masters: Arc::new(Masters::new(options.servers, seeds, pool, sentinels)),
+            masters: Arc::new(MasterLocator::new(options.servers, seeds, pool, sentinels)),
             permits: Semaphore::new(options.pool_size),
             replicas: options.replicas,
             replica_wait_ms: (servers[0].limits.answer.as_millis() / 2).max(1),
@@ -74,24 +76,27 @@ impl Writer {
     }
 
     pub async fn check(&self) -> Result<(), String> {
-        self.masters.pool.sweep();
-        self.masters.search().await.map(drop)
+        self.masters.pool.remove_closed();
+        self.masters.find_master().await.map(drop)
     }
 
-    /// Executes each command at most once. A command is its words, of which the first is in capitals.
-    pub async fn write<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<Written> {
+    /// Executes each command at most once. A command is a sequence of words, of which the first is its name in upper case.
+    pub async fn write<'a>(
+        &self,
+        commands: &[impl Iterator<Item = &'a [u8]> + Clone],
+    ) -> Vec<ItemWriteResult> {
         let _permit = self.permits.acquire().await;
         let default = match self.masters.current().await {
             Ok(address) => address,
             Err(why) => return vec![Some(Err(Fault::NoAnswer(why))); commands.len()],
         };
-        let sorted = self.by_slot(commands);
-        let mut runs: Vec<_> = sorted.chunk_by(|a, b| a.0 == b.0).map(Run::new).collect();
+        let sorted = self.sort_by_slot(commands);
+        let mut runs: Vec<_> = sorted.chunk_by(|a, b| a.0 == b.0).map(SlotCommands::new).collect();
         let mut results = vec![None; commands.len()];
         while !runs.is_empty() {
-            let mut nodes: Vec<(Address, Vec<Run<'_>>)> = Vec::new();
+            let mut nodes: Vec<(Address, Vec<SlotCommands<'_>>)> = Vec::new();
             for run in runs.drain(..) {
-                let node = run.importing.clone().or_else(|| self.masters.of_slot(run.slot));
+                let node = run.importing.clone().or_else(|| self.masters.slot_owner(run.slot));
                 let node = node.unwrap_or_else(|| default.clone());
                 match nodes.iter_mut().find(|(other, _)| *other == node) {
                     Some((_, sent)) => sent.push(run),
@@ -102,7 +107,7 @@ impl Writer {
             for (node, sent) in &nodes {
                 let mut request = Request::default();
                 sent.iter().for_each(|run| run.encode(commands, &mut request));
-                asking.push(self.ask(node, request));
+                asking.push(self.send_request(node, request));
             }
             for (answer, (node, mut sent)) in join_all(asking).await.into_iter().zip(nodes) {
                 if let Err(why) = &answer
@@ -111,33 +116,34 @@ impl Writer {
                 {
                     let fault = Err(Fault::BadQuery(format!("Redis at {node}: {why}")));
                     for run in &mut sent {
-                        run.finish(repeat_n(fault.clone(), run.next().len()), &mut results);
+                        run.record_results(repeat_n(fault.clone(), run.next_commands().len()), &mut results);
                     }
                     continue;
                 }
-                self.settle(&node, answer, &mut sent, &mut results);
+                self.handle_replies(&node, answer, &mut sent, &mut results);
                 runs.extend(sent.into_iter().filter(|run| !run.commands.is_empty()));
             }
         }
         results
     }
 
-    /// True if a node admits a command to a transaction, which is then discarded. It does not while it is paused, full or read-only.
+    /// True if a node queues the command in a transaction, which is then discarded. A paused, full or read-only node does
+    /// not.
     async fn would_execute<'a>(
         &self,
         node: &ServerAddress,
         words: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> bool {
-        // The values may be the cause of the time-out. The check needs only their number.
+        // Replace the values by dummies: they may have caused the timeout, and the check needs only their count.
         let key = first_key(words.clone());
         let words = words.enumerate().map(|(at, word)| if at == 0 || word == key { word } else { &b"0"[..] });
-        // Without the right to MULTI the command would run, so an empty transaction comes first.
+        // Test an empty transaction first: without permission for MULTI, the command would really be executed.
         for words in [None, Some(words)] {
-            let mut request = Request::of(&["MULTI"]);
+            let mut request = Request::from_command(&["MULTI"]);
             words.into_iter().for_each(|words| request.add_bytes(words));
             request.add(&["DISCARD"]);
-            let answer = self.masters.pool.ask(node, &request).await;
-            if !answer.is_ok_and(|bytes| Replies(&bytes).all(|token| status(Some(token)).is_ok())) {
+            let answer = self.masters.pool.send_request(node, &request).await;
+            if !answer.is_ok_and(|bytes| Replies(&bytes).all(|token| reply_status(Some(token)).is_ok())) {
                 // The connection may still be in its transaction.
                 self.masters.pool.forget(node);
                 return false;
@@ -146,87 +152,92 @@ impl Writer {
         true
     }
 
-    fn by_slot<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<(u16, usize)> {
+    fn sort_by_slot<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<(u16, usize)> {
         let is_cluster = self.masters.kind == RedisServers::Cluster;
-        let slots = commands.iter().map(|words| if is_cluster { slot(first_key(words.clone())) } else { 0 });
+        let slots =
+            commands.iter().map(|words| if is_cluster { hash_slot(first_key(words.clone())) } else { 0 });
         let mut sorted: Vec<_> = slots.zip(0..).collect();
         sorted.sort_unstable();
         sorted
     }
 
-    async fn ask(&self, node: &ServerAddress, request: Request) -> Result<Vec<u8>, String> {
+    async fn send_request(&self, node: &ServerAddress, request: Request) -> Result<Vec<u8>, String> {
         if self.replicas == 0 {
-            return self.masters.pool.ask(node, &request).await;
+            return self.masters.pool.send_request(node, &request).await;
         }
         if self.lacks_replicas.load(Ordering::Relaxed) {
-            self.ask_and_wait(node, Request::default()).await?;
+            self.send_and_wait_for_replicas(node, Request::default()).await?;
         }
-        let answer = self.ask_and_wait(node, request).await;
+        let answer = self.send_and_wait_for_replicas(node, request).await;
         self.lacks_replicas.store(answer.is_err(), Ordering::Relaxed);
         answer
     }
 
-    async fn ask_and_wait(&self, node: &ServerAddress, mut request: Request) -> Result<Vec<u8>, String> {
+    async fn send_and_wait_for_replicas(
+        &self,
+        node: &ServerAddress,
+        mut request: Request,
+    ) -> Result<Vec<u8>, String> {
         request.add(&["WAIT", &self.replicas.to_string(), &self.replica_wait_ms.to_string()]);
-        let bytes = self.masters.pool.ask(node, &request).await?;
+        let bytes = self.masters.pool.send_request(node, &request).await?;
         match Replies(&bytes).last() {
             Some(Token::Text(count))
                 if String::from_utf8_lossy(count).parse().unwrap_or(0) >= self.replicas =>
             {
                 Ok(bytes)
             }
-            Some(Token::Error(error)) => Err(shortened(error)),
+            Some(Token::Error(error)) => Err(safe_error_text(error)),
             _ => Err(format!("fewer than {} replicas answer", self.replicas)),
         }
     }
 
-    /// Notes the results in the answer of a node, and prepares the next step of each run.
-    fn settle(
+    /// Records the results from a node's replies, and prepares the next step for the commands of each slot.
+    fn handle_replies(
         &self,
         node: &Address,
         answer: Result<Vec<u8>, String>,
-        runs: &mut [Run<'_>],
-        results: &mut [Written],
+        runs: &mut [SlotCommands<'_>],
+        results: &mut [ItemWriteResult],
     ) {
         let bytes = match answer {
             Ok(bytes) => bytes,
             Err(why) => {
                 let fault = Fault::NoAnswer(format!("Redis at {node}: {why}"));
-                runs.iter_mut().for_each(|run| run.finish([Err(fault.clone())], results));
+                runs.iter_mut().for_each(|run| run.record_results([Err(fault.clone())], results));
                 return self.masters.forget(node);
             }
         };
         let mut replies = Replies(&bytes);
         for run in runs {
-            let Err(error) = run.read(&mut replies, results) else { continue };
+            let Err(error) = run.read_replies(&mut replies, results) else { continue };
             let text = String::from_utf8_lossy(error);
-            let named = text.split(' ').nth(2).and_then(|address| named_by(node, address));
+            let named = text.split(' ').nth(2).and_then(|address| parse_redirect_address(node, address));
             let may_follow =
                 self.masters.kind == RedisServers::Cluster && run.redirections < REDIRECTIONS_MAX;
             run.redirections += 1;
             match named.filter(|_| may_follow) {
-                Some(owner) if text.starts_with("MOVED ") => self.masters.learn(run.slot, owner),
-                _ if run.next().len() > 1 => run.is_one_by_one = true,
+                Some(owner) if text.starts_with("MOVED ") => self.masters.record_slot_owner(run.slot, owner),
+                _ if run.next_commands().len() > 1 => run.is_one_by_one = true,
                 Some(importing) if text.starts_with("ASK ") => run.importing = Some(Arc::new(importing)),
                 _ => {
-                    let fault = fault(error);
+                    let fault = classify_error(error);
                     if matches!(fault, Fault::NoAnswer(_)) {
                         self.masters.forget(node);
                     }
-                    run.finish([Err(fault)], results);
+                    run.record_results([Err(fault)], results);
                 }
             }
         }
     }
 }
 
-impl<'r> Run<'r> {
-    fn new(commands: &'r [(u16, usize)]) -> Run<'r> {
-        Run { slot: commands[0].0, commands, is_one_by_one: false, importing: None, redirections: 0 }
+impl<'r> SlotCommands<'r> {
+    fn new(commands: &'r [(u16, usize)]) -> SlotCommands<'r> {
+        SlotCommands { slot: commands[0].0, commands, is_one_by_one: false, importing: None, redirections: 0 }
     }
 
-    /// The commands for one round trip.
-    fn next(&self) -> &'r [(u16, usize)] {
+    /// Returns the commands to send in the next round trip.
+    fn next_commands(&self) -> &'r [(u16, usize)] {
         if self.is_one_by_one { &self.commands[..1] } else { self.commands }
     }
 
@@ -234,46 +245,55 @@ impl<'r> Run<'r> {
         if self.importing.is_some() {
             request.add(&["ASKING"]);
         }
-        if let [(_, only)] = self.next() {
+        if let [(_, only)] = self.next_commands() {
             return request.add_bytes(commands[*only].clone());
         }
         request.add(&["MULTI"]);
-        self.next().iter().for_each(|(_, index)| request.add_bytes(commands[*index].clone()));
+        self.next_commands().iter().for_each(|(_, index)| request.add_bytes(commands[*index].clone()));
         request.add(&["EXEC"]);
     }
 
-    /// Takes the replies to [`Run::encode`].
+    /// Reads the replies to the commands that [`SlotCommands::encode`] has written.
     ///
     /// # Errors
     /// The error of a single command, or the first one of a transaction that was not executed.
-    fn read<'a>(&mut self, replies: &mut Replies<'a>, results: &mut [Written]) -> Result<(), &'a [u8]> {
-        let count = self.next().len();
-        replies.pass(usize::from(self.importing.take().is_some()));
-        let first = status(replies.next_whole());
+    fn read_replies<'a>(
+        &mut self,
+        replies: &mut Replies<'a>,
+        results: &mut [ItemWriteResult],
+    ) -> Result<(), &'a [u8]> {
+        let count = self.next_commands().len();
+        replies.skip_replies(usize::from(self.importing.take().is_some()));
+        let first = reply_status(replies.next_reply());
         if count == 1 {
-            return first.map(|()| self.finish([Ok(())], results));
+            return first.map(|()| self.record_results([Ok(())], results));
         }
-        let mut statuses: Vec<_> = (0..count).map(|_| status(replies.next_whole())).collect();
+        let mut statuses: Vec<_> = (0..count).map(|_| reply_status(replies.next_reply())).collect();
         let mut executed = Replies(replies.0);
-        let last = status(replies.next_whole());
+        let last = reply_status(replies.next_reply());
         if executed.next() == Some(Token::Array(count as u32)) {
-            statuses.fill_with(|| status(executed.next_whole()));
+            statuses.fill_with(|| reply_status(executed.next_reply()));
         // After a refused MULTI, Redis has executed or refused each command by itself.
         } else if first.is_ok() || statuses.iter().all(Result::is_err) {
             return Err(statuses.into_iter().chain([last]).find_map(Result::err).unwrap_or_default());
         }
         let last_success = statuses.iter().rposition(Result::is_ok);
-        let classified = statuses.into_iter().enumerate().map(|(at, status)| match status.map_err(fault) {
-            // Redis works, and a repetition would come behind later commands.
-            Err(Fault::BadQuery(why)) if Some(at) < last_success => Err(Fault::BadAnswer(why)),
-            other => other,
-        });
-        self.finish(classified, results);
+        let classified =
+            statuses.into_iter().enumerate().map(|(at, status)| match status.map_err(classify_error) {
+                // A later command has succeeded, so Redis works and a retry would break the order. Treat the error as final.
+                Err(Fault::BadQuery(why)) if Some(at) < last_success => Err(Fault::BadAnswer(why)),
+                other => other,
+            });
+        self.record_results(classified, results);
         Ok(())
     }
 
-    /// Notes the results of the first commands. The run ends if one of them has to be repeated.
-    fn finish(&mut self, firsts: impl IntoIterator<Item = Result<(), Fault>>, results: &mut [Written]) {
+    /// Records the results of the first commands. If one must be retried, the slot's remaining commands are not sent.
+    fn record_results(
+        &mut self,
+        firsts: impl IntoIterator<Item = Result<(), Fault>>,
+        results: &mut [ItemWriteResult],
+    ) {
         self.redirections = 0;
         for ((_, index), result) in self.commands.iter().zip(firsts) {
             let is_final = matches!(result, Ok(()) | Err(Fault::BadAnswer(_)));
@@ -283,14 +303,16 @@ impl<'r> Run<'r> {
     }
 }
 
-fn status(reply: Option<Token<'_>>) -> Result<(), &[u8]> {
+fn reply_status(reply: Option<Token<'_>>) -> Result<(), &[u8]> {
     if let Some(Token::Error(error)) = reply { Err(error) } else { Ok(()) }
 }
 
-fn auth(username: Option<&str>, password: Option<&Secret>) -> Request {
+fn auth_request(username: Option<&str>, password: Option<&Secret>) -> Request {
     match (username, password.map(Secret::reveal)) {
-        (Some(username), password) => Request::of(&["AUTH", username, password.unwrap_or_default()]),
-        (None, Some(password)) => Request::of(&["AUTH", password]),
+        (Some(username), password) => {
+            Request::from_command(&["AUTH", username, password.unwrap_or_default()])
+        }
+        (None, Some(password)) => Request::from_command(&["AUTH", password]),
         (None, None) => Request::default(),
     }
 }
@@ -318,7 +340,8 @@ mod tests {
             pool_size: 1,
             replicas: 0,
         };
-        let writer = Writer::new(&Server::all(std::slice::from_ref(&node), None, limits).unwrap(), options);
+        let writer =
+            Writer::new(&Server::for_addresses(std::slice::from_ref(&node), None, limits).unwrap(), options);
         (writer, Arc::new(node))
     }
 
@@ -326,10 +349,10 @@ mod tests {
     /// refused (`x`) or not sent (`-`).
     fn results(answers: &[&str]) -> String {
         let (writer, node) = writer();
-        let (mut runs, mut results) = ([Run::new(&[(7, 0), (7, 1), (7, 2)])], [None, None, None]);
+        let (mut runs, mut results) = ([SlotCommands::new(&[(7, 0), (7, 1), (7, 2)])], [None, None, None]);
         for answer in answers {
             let bytes = format!("{answer}|").replace('|', "\r\n").into_bytes();
-            writer.settle(&node, Ok(bytes), &mut runs, &mut results);
+            writer.handle_replies(&node, Ok(bytes), &mut runs, &mut results);
         }
         assert!(runs[0].commands.is_empty(), "{answers:?}");
         String::from_iter(results.map(|result| match result {

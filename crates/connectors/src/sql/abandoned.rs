@@ -1,31 +1,31 @@
 //! The writes that a pool has given up without an answer (ADR 0068).
 //!
-//! No time limit of the server ends a commit that waits for a standby, and its session outlives the socket. Each repeated attempt would
-//! take another connection, and all would commit in the end.
+//! No server timeout ends a commit that waits for a standby, and its session outlives the socket. Each retry would use up
+//! another connection, and all retries would commit in the end.
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 #[derive(Default)]
-pub(super) struct Abandoned {
+pub(super) struct AbandonedWrites {
     state: Mutex<State>,
-    /// One question at a time needs only one connection.
+    /// Serializes the checks for waiting commits, so that they need only one connection.
     asking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The time of the latest one. `None`: the server has none left.
+    /// The time of the latest abandoned write. `None`: the server has no such write left.
     latest: Option<Instant>,
-    /// They count against the pool.
+    /// The permits of the abandoned writes, which still count against the pool size.
     permits: Vec<OwnedSemaphorePermit>,
     /// The last reason for which no write could begin, with its time.
     refusal: Option<(Instant, String)>,
 }
 
-impl Abandoned {
-    /// Notes a write, and keeps its permit. The last permit of a pool is returned instead, as the questions need it.
+impl AbandonedWrites {
+    /// Records an abandoned write and keeps its permit. The pool's last permit is returned instead, as the checks need it.
     pub fn add(&self, permit: OwnedSemaphorePermit, pool_size: usize) -> Option<OwnedSemaphorePermit> {
         let mut state = self.state.lock();
         state.latest = Some(Instant::now());
@@ -36,8 +36,8 @@ impl Abandoned {
         None
     }
 
-    /// Fails while the server may still work on such a write. `ask` finds that out; it gets the seconds since the latest one.
-    /// A caller that has waited for the question of another one since `began` gets the same refusal.
+    /// Fails while the server may still work on an abandoned write. `ask` queries that, given the seconds since the latest
+    /// write. A caller that has waited for another caller's query since `began` gets the same error.
     pub async fn check<F: Future<Output = Result<(), String>>>(
         &self,
         began: Instant,

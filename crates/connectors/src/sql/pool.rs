@@ -1,4 +1,4 @@
-//! The connections to a database: opened when a request needs them, and again when they are lost.
+//! Connection pools for a database. Connections are opened when a request needs them, and reopened when they are lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,36 +7,36 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::abandoned::Abandoned;
-use super::{Account, Connection, Database, ErrorClass, Failure, Rows, Table, WriteError};
+use super::abandoned::AbandonedWrites;
+use super::{Account, Connection, Database, ErrorClass, QueryError, Rows, Table, WriteError};
 use crate::failover::Failover;
 use crate::fault::Fault;
 use crate::server::Server;
 
-/// Time without a request after which a connection is not used again: firewalls forget such connections.
+/// Idle time after which a connection is not reused, because firewalls drop idle connections.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const CANCEL_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A limited number of connections. Each answers one request at a time.
+/// A bounded pool of connections for queries. Each connection serves one request at a time.
 pub struct Pool<D: Database> {
     account: Account,
     free: Semaphore,
     servers: Failover<ServerPool<D>>,
 }
 
-/// The same for writes. They go to one server, and only the caller repeats them.
+/// A bounded pool of connections for writes. Writes go to one server, and only the caller retries them.
 pub struct WritePool<D: Database> {
     account: Account,
     size: usize,
     free: Arc<Semaphore>,
-    abandoned: Abandoned,
+    abandoned: AbandonedWrites,
     pool: ServerPool<D>,
 }
 
 /// The connections to one server.
 struct ServerPool<D: Database> {
     server: Server,
-    /// Open connections without a request, and when each has answered last. The newest is the last.
+    /// The idle connections, each with the time of its last response. The newest is last.
     idle: Mutex<Vec<(D::Connection, Instant)>>,
 }
 
@@ -50,7 +50,7 @@ impl<D: Database> Pool<D> {
     pub async fn look_up(&self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Fault> {
         let _turn = self.free.acquire().await;
         self.servers
-            .ask(|pool| pool.look_up(&self.account, query, parameters))
+            .request_hedged(|pool| pool.look_up(&self.account, query, parameters))
             .await
             .map_err(Fault::NoAnswer)?
     }
@@ -62,34 +62,36 @@ impl<D: Database> WritePool<D> {
             account,
             size,
             free: Arc::new(Semaphore::new(size.max(1))),
-            abandoned: Abandoned::default(),
+            abandoned: AbandonedWrites::default(),
             pool: ServerPool { server, idle: Mutex::default() },
         }
     }
 
     /// Runs [`Connection::write`] on a free connection. If this future is dropped, the connection closes.
     pub async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
-        let turn = self.turn().await.map_err(|why| ErrorClass::Server.because(why))?;
+        let turn = self.acquire_permit().await.map_err(|why| ErrorClass::Server.into_error(why))?;
         let ServerPool { server, idle } = &self.pool;
         let mut connection = match self.pool.take_idle() {
             Some(connection) => connection,
             // The box keeps the large state of a TLS handshake out of the future of each batch.
-            None => Box::pin(server.limits.connecting(D::connect(server, &self.account)))
+            None => Box::pin(server.limits.with_connect_timeout(D::connect(server, &self.account)))
                 .await
-                .map_err(|why| ErrorClass::Server.because(self.with_address(&why)))?,
+                .map_err(|why| ErrorClass::Server.into_error(self.with_address(&why)))?,
         };
-        // The server gives up first. Otherwise the attempts behind a lock would use up its connections, and all commit in the end.
-        let written = server.limits.answering(connection.write(rows, server.limits.answer * 4 / 5)).await;
-        // The last connection of the pool has to end at the server. The only one stays, as it shows how long commits wait.
+        // The server's timeout is shorter. Otherwise retries behind a lock would use up its connections, and all commit in
+        // the end.
+        let written =
+            server.limits.with_answer_timeout(connection.write(rows, server.limits.answer * 4 / 5)).await;
+        // Cancel the write on the pool's last free connection. In a pool of one it stays, as it shows how long commits wait.
         if written.is_err()
             && let Some(_turn) = self.abandoned.add(turn, self.size)
             && self.size > 1
         {
             let _ = timeout(CANCEL_TIME_MAX, Box::pin(connection.cancel(server))).await;
         }
-        let mut written = written.unwrap_or_else(|why| Err(ErrorClass::Timeout.because(why)));
+        let mut written = written.unwrap_or_else(|why| Err(ErrorClass::Timeout.into_error(why)));
         match &mut written {
-            // New connections find the server that has the name or the address now.
+            // Close the idle connections, so that new connections reach the server that now has the host name or address.
             Err(WriteError { class: ErrorClass::Server | ErrorClass::Timeout, why }) => {
                 idle.lock().clear();
                 *why = self.with_address(why);
@@ -102,19 +104,19 @@ impl<D: Database> WritePool<D> {
 
     /// Tests that the server answers, is not read-only, and has no commit that waits for a standby.
     pub async fn check(&self) -> Result<(), String> {
-        let _turn = self.turn().await?;
+        let _turn = self.acquire_permit().await?;
         let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
         let table =
-            answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.why()))?;
-        if table.number() == Some(1) {
+            answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.reason()))?;
+        if table.first_number() == Some(1) {
             self.pool.idle.lock().clear();
             return Err(self.with_address("the server is read-only"));
         }
         Ok(())
     }
 
-    /// Waits for the right to use a connection. It fails while earlier commits wait.
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, String> {
+    /// Waits for a permit to use a connection. Fails while earlier commits still wait for a standby.
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, String> {
         let began = Instant::now();
         let turn = self.free.clone().acquire_owned().await.expect("the semaphore is never closed");
         self.abandoned.check(began, |seconds| Box::pin(self.ask_for_waiting_commits(seconds))).await?;
@@ -125,10 +127,10 @@ impl<D: Database> WritePool<D> {
         let seconds = format!("{seconds:.3}");
         let answer = self.pool.look_up(&self.account, D::WAITING_COMMITS, &[Some(&seconds)]).await;
         match answer.map_err(|why| self.with_address(&why))? {
-            Ok(table) if table.number() > Some(0) => {
+            Ok(table) if table.first_number() > Some(0) => {
                 Err(self.with_address("commits wait for a synchronous standby"))
             }
-            // A server that only speaks the protocol may refuse the query.
+            // An error is ignored: a server that is only protocol-compatible may refuse this query.
             _ => Ok(()),
         }
     }
@@ -152,20 +154,21 @@ impl<D: Database> ServerPool<D> {
             let is_new = idle.is_none();
             let mut connection = match idle.take() {
                 Some(connection) => connection,
-                None => limits.connecting(D::connect(&self.server, account)).await?,
+                None => limits.with_connect_timeout(D::connect(&self.server, account)).await?,
             };
-            let answer = limits.answering(connection.look_up(query, parameters)).await;
-            let answer = match answer.unwrap_or_else(|why| Err(Failure::Server(why))) {
+            let answer = limits.with_answer_timeout(connection.look_up(query, parameters)).await;
+            let answer = match answer.unwrap_or_else(|why| Err(QueryError::Server(why))) {
                 Ok(table) => Ok(table),
-                Err(Failure::Data(why)) => Err(Fault::BadAnswer(why)),
-                Err(Failure::Query(why)) => Err(Fault::BadQuery(why)),
-                // The server was restarted, or has closed the connection. The others will have ended too.
-                Err(Failure::Lost(_)) if !is_new => {
+                Err(QueryError::Data(why)) => Err(Fault::BadAnswer(why)),
+                Err(QueryError::Query(why)) => Err(Fault::BadQuery(why)),
+                // The server has restarted or closed the connection, so the other idle connections are probably dead too.
+                Err(QueryError::Lost(_)) if !is_new => {
                     self.idle.lock().clear();
                     continue;
                 }
-                // New connections find the server that has the name or the address now.
-                Err(Failure::Lost(why) | Failure::Server(why)) => {
+                // Close the idle connections, so that new connections reach the server that now has the host name or
+                // address.
+                Err(QueryError::Lost(why) | QueryError::Server(why)) => {
                     self.idle.lock().clear();
                     return Err(why);
                 }

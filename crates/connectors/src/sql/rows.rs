@@ -1,31 +1,31 @@
 //! A statement that writes, its values for several rows, and the classes of its errors.
 
-/// Most parameters of a statement. The protocols count them in 16 bits, which some proxies read with a sign.
+/// Maximum number of parameters of a statement. The protocols count them in 16 bits, which some proxies read as signed.
 pub const PARAMETERS_MAX: usize = i16::MAX as usize;
-/// A connection forgets its prepared statements when it has so many.
+/// Maximum number of prepared statements of a connection. At this limit the connection discards them all.
 pub(crate) const PREPARED_MAX: usize = 256;
-/// The numbers of rows that one statement may insert. They are few, as the server keeps a prepared statement for each.
+/// The row counts that one multi-row `INSERT` may have. The list is short, as each count needs its own prepared statement.
 const ROW_COUNTS: [usize; 18] = [1_000, 500, 200, 100, 75, 50, 40, 30, 20, 15, 10, 8, 6, 5, 4, 3, 2, 1];
 
-/// SQL with marks. Records store it, so the marks must not change.
+/// SQL text with marker characters for parameters and rows. Stored records contain it, so the markers must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Statement<'a>(pub &'a str);
 
 impl<'a> Statement<'a> {
-    /// Stands for a parameter.
+    /// The marker for a parameter.
     pub const PARAMETER: char = '\0';
-    /// Stands before and behind the row of an `INSERT` that may have many. All parameters are in that row.
+    /// The marker before and after the repeatable row of a multi-row `INSERT`. All parameters are in that row.
     pub const ROW: char = '\x01';
 
-    /// Returns the texts before, in and behind the row.
-    pub fn split(self) -> Option<[&'a str; 3]> {
+    /// Returns the SQL before, inside and after the repeatable row; `None` if the statement has no such row.
+    pub fn split_at_row(self) -> Option<[&'a str; 3]> {
         let (head, rest) = self.0.split_once(Statement::ROW)?;
         rest.split_once(Statement::ROW).map(|(row, tail)| [head, row, tail])
     }
 
     /// Returns the SQL for a number of rows. The first parameter has the number 1.
-    pub fn text(self, rows: usize, parameter: fn(usize) -> String) -> String {
-        let [head, row, tail] = self.split().unwrap_or(["", self.0, ""]);
+    pub fn to_sql(self, rows: usize, parameter: fn(usize) -> String) -> String {
+        let [head, row, tail] = self.split_at_row().unwrap_or(["", self.0, ""]);
         let marked = [head, &vec![row; rows].join(","), tail].concat();
         let mut pieces = marked.split(Statement::PARAMETER);
         let first = pieces.next().unwrap_or_default().to_owned();
@@ -33,7 +33,7 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// The type that a value had in its rule. Records store these numbers.
+/// The type that a value had in its rule. Stored records contain these discriminants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParameterKind {
     Null = 0,
@@ -50,12 +50,12 @@ pub enum ParameterKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parameter<'a> {
     pub kind: ParameterKind,
-    /// JSON, unless it is a text.
+    /// The value as JSON, or the raw bytes for [`ParameterKind::Text`].
     pub bytes: &'a [u8],
 }
 
 impl Parameter<'_> {
-    /// Reads the number of the kind, and the bytes behind it.
+    /// Decodes a stored parameter: one byte for the kind, followed by the value.
     pub fn decode(stored: &[u8]) -> Option<Parameter<'_>> {
         use ParameterKind::{Array, Boolean, Null, Number, Object, Operand, Text};
         let (kind, bytes) = stored.split_first()?;
@@ -66,17 +66,17 @@ impl Parameter<'_> {
     }
 }
 
-/// A statement, and the parameters for each of its runs.
+/// A statement, and its parameters for each row to write.
 pub struct Rows<'a> {
     pub statement: Statement<'a>,
-    /// The rows are written and rolled back, to test the server. They are left out if it could not take them back. The write
-    /// returns the number of rows that it has changed.
+    /// True if the rows are written and rolled back, to test the server. They are not written if the server could not roll
+    /// them back. The write returns the number of rows that it has changed.
     pub is_trial: bool,
-    /// Parameters of one row.
+    /// Number of parameters of one row.
     pub(crate) width: usize,
     count: usize,
     parameters: Vec<Parameter<'a>>,
-    /// The ids of the records that have one. They tell equal rows apart.
+    /// The ids of the records that have an id. They distinguish rows with equal values.
     pub ids: Vec<&'a [u8]>,
 }
 
@@ -105,13 +105,14 @@ impl<'a> Rows<'a> {
         self.count
     }
 
-    pub fn each(&self) -> impl Iterator<Item = &[Parameter<'a>]> {
+    pub fn iter_rows(&self) -> impl Iterator<Item = &[Parameter<'a>]> {
         (0..self.count).map(|row| &self.parameters[row * self.width..][..self.width])
     }
 
     /// Divides the rows among statements: the number of rows and the parameters of each.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = (usize, &[Parameter<'a>])> {
-        let rows_max = self.statement.split().map_or(1, |_| (PARAMETERS_MAX / self.width.max(1)).max(1));
+        let rows_max =
+            self.statement.split_at_row().map_or(1, |_| (PARAMETERS_MAX / self.width.max(1)).max(1));
         let mut taken = 0;
         std::iter::from_fn(move || {
             let rows = ROW_COUNTS.into_iter().find(|rows| *rows <= rows_max.min(self.count - taken))?;
@@ -134,21 +135,21 @@ pub enum ErrorClass {
     Value,
     /// The statement is wrong, or a table or column is missing.
     Statement,
-    /// A privilege is missing. The check of a statement may not show that.
+    /// A privilege is missing. Checking the statement without rows may not detect that.
     Denied,
     /// A trigger, a function or a policy has refused a row, and may refuse all. Nothing was written.
     Raised,
     /// A deadlock or another conflict with a transaction. Nothing was written.
     Conflict,
-    /// The server is away, read-only or in trouble.
+    /// The server is unreachable, read-only or has a problem.
     Server,
-    /// Smaller batches may succeed.
+    /// The write has timed out. Smaller batches may succeed.
     Timeout,
     Unknown,
 }
 
 impl ErrorClass {
-    pub fn because(self, why: String) -> WriteError {
+    pub fn into_error(self, why: String) -> WriteError {
         WriteError { class: self, why }
     }
 }

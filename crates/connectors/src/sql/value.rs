@@ -7,7 +7,7 @@ pub enum Value {
     Null,
     Boolean(bool),
     Integer(i64),
-    /// The digits of another number.
+    /// The digits of a number that is fractional or does not fit into `Integer`.
     Decimal(String),
     Text(String),
     /// Bytes that are not UTF-8.
@@ -15,7 +15,7 @@ pub enum Value {
 }
 
 impl Value {
-    pub(crate) fn of_bytes(bytes: Vec<u8>) -> Value {
+    pub(crate) fn from_bytes(bytes: Vec<u8>) -> Value {
         String::from_utf8(bytes).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text)
     }
 
@@ -41,7 +41,7 @@ impl Value {
         }
     }
 
-    /// Does the same for a column that may have any bytes.
+    /// Like [`Value::text`], but for a column that may hold arbitrary bytes.
     pub fn bytes(&self, column: &str) -> Result<Option<Vec<u8>>, String> {
         match self {
             Value::Bytes(bytes) => Ok(Some(bytes.clone())),

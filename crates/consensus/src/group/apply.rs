@@ -1,22 +1,23 @@
-//! Committed entries are applied to the machine, a slice in each turn. Heartbeats and statuses leave in between.
+//! Applies committed entries to the state machine, a limited amount in each turn. Heartbeats and statuses are sent in
+//! between.
 
 use raft::eraftpb::{Entry, EntryType};
 
 use super::Group;
-use crate::clock::Clock;
-use crate::entry::{Applier, Process};
+use crate::clock::LogClock;
+use crate::entry::{EntryApplier, LocalProcess};
 use crate::{Machine, Now, Setup, codec};
 
-/// A span of the archive is this part of [`Setup::log_bytes`].
+/// The size of a span of the archive is [`Setup::log_bytes`] divided by this number.
 const SPANS: u64 = 32;
 
 impl<M: Machine, T> Group<M, T> {
-    /// Runs one round of Raft. Returns false if it had nothing to do.
-    pub(super) fn round(&mut self, now: Now) -> bool {
+    /// Processes one Raft `Ready`, and applies committed entries. Returns false if Raft had nothing to do.
+    pub(super) fn run_raft_round(&mut self, now: Now) -> bool {
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else {
             return false;
         };
-        let has_worked = engine.round(&mut self.journal, now.at, &mut self.out);
+        let has_worked = engine.process_ready(&mut self.journal, now.at, &mut self.out);
         if self.progress.is_some() && self.machine.has_budget() {
             self.apply_next(now);
             // A checkpoint or snapshot can begin only if a turn ends between two entries.
@@ -26,7 +27,7 @@ impl<M: Machine, T> Group<M, T> {
         has_worked
     }
 
-    /// Applies the rest of an entry that is begun. That has to precede each replacement of the engine or the state.
+    /// Finishes a partly applied entry. This must be called before the engine or the state is replaced.
     pub(super) fn finish_entry(&mut self, now: Now) {
         self.machine.set_budget(u64::MAX);
         if self.progress.is_some() {
@@ -34,16 +35,16 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// Applies the rest of a log that ends here. Each of its entries may have been committed.
-    pub(super) fn apply_rest(&mut self, now: Now) {
+    /// Applies all remaining entries of a log that will not be continued. Each of them may have been committed.
+    pub(super) fn apply_remaining_entries(&mut self, now: Now) {
         self.finish_entry(now);
-        let rest = self.engine.iter().flat_map(|engine| engine.log().since(engine.applied));
+        let rest = self.engine.iter().flat_map(|engine| engine.log().entries_after(engine.applied));
         let rest: Vec<Entry> =
             rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
         rest.iter().for_each(|entry| _ = self.apply(entry, now));
     }
 
-    /// Returns true if it has brought an entry to its end.
+    /// Works on the next committed entry. Returns true if that entry is now fully applied.
     fn apply_next(&mut self, now: Now) -> bool {
         let Some(entry) = self.engine.as_ref().and_then(|engine| engine.committed.front()).cloned() else {
             return false;
@@ -62,14 +63,15 @@ impl<M: Machine, T> Group<M, T> {
         true
     }
 
-    /// Begins an entry, or goes on with it. Returns false if a rest is left.
+    /// Begins or continues to apply an entry. Returns false if the entry is not finished.
     fn apply(&mut self, entry: &Entry, now: Now) -> bool {
         let Some(engine) = &mut self.engine else { return true };
         let Setup { node, run, .. } = self.setup;
-        let own = Some(Process { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
+        let own =
+            Some(LocalProcess { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
         let (machine, ledger, journal, out) =
             (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
-        let mut applier = Applier { machine, ledger, log: engine.log_mut(), journal, out, own };
+        let mut applier = EntryApplier { machine, ledger, log: engine.log_mut(), journal, out, own };
         let earlier = self.progress.take();
         let is_new = earlier.is_none();
         let Some(mut progress) = earlier.or_else(|| applier.begin(entry)) else { return true };
@@ -79,7 +81,7 @@ impl<M: Machine, T> Group<M, T> {
             && ((entry.term != self.own_term && entry.index > self.clock.index)
                 || time > self.clock.read(now))
         {
-            self.clock = Clock::new(entry.index, time, now);
+            self.clock = LogClock::new(entry.index, time, now);
         }
         match progress.confirmed {
             _ if !is_done => self.progress = Some(progress),

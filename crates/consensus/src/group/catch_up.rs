@@ -1,11 +1,11 @@
-//! A replica that is behind gets entries from the leader's disk, as long as these are fewer than a snapshot would be.
+//! A lagging replica gets entries from the leader's disk, as long as these are smaller than a snapshot would be.
 
 use super::Group;
-use crate::archive::Span;
-use crate::{Machine, Now, Read};
+use crate::archive::EntrySpan;
+use crate::{JournalRead, Machine, Now};
 
-/// The log on disk may be so many times [`crate::Setup::log_bytes`] for a running replica, however small the state is. The log in
-/// memory, and that for an absent replica, is that part of it.
+/// For a running replica, the log on disk may reach [`crate::Setup::log_bytes`] times this factor, however small the state
+/// is. The log in memory, and the log for an absent replica, get `log_bytes` divided by this factor.
 const RUNNING_FACTOR: u64 = 8;
 
 impl<M: Machine, T> Group<M, T> {
@@ -18,16 +18,16 @@ impl<M: Machine, T> Group<M, T> {
         let group = Some(engine.group);
         let follows = |node| self.peers.status(node, now.at).is_some_and(|s| s.group == group && !s.is_stuck);
         for span in engine.send_archived(follows) {
-            let is_read = |(_, other): &(u64, Span)| other.entries.start == span.entries.start;
+            let is_read = |(_, other): &(u64, EntrySpan)| other.entries.start == span.entries.start;
             if leadership.budget.has_credit() && !leadership.spans.iter().any(is_read) {
                 leadership.budget.spend(span.records.end - span.records.start);
-                let ticket = self.reads.start(Read::Records(span.records.clone()), &mut self.journal);
+                let ticket = self.reads.start(JournalRead::Records(span.records.clone()), &mut self.journal);
                 leadership.spans.push((ticket, span));
             }
         }
     }
 
-    /// Forgets the entries that all members have applied, and the oldest of too many others.
+    /// Drops the entries that all members have applied, and the oldest other entries if the log is too large.
     pub(super) fn trim_log(&mut self) {
         let (unit, lacks_disk) = (self.setup.log_bytes, self.lacks_disk() || self.has_too_many_blobs());
         let snapshot = self.machine.size().image + self.live_bytes_max();
@@ -37,11 +37,11 @@ impl<M: Machine, T> Group<M, T> {
             false => [unit / RUNNING_FACTOR, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
         };
         let by_all = self.peers.applied_by_all(engine.group).min(engine.matched_by_all());
-        engine.trim(by_all.max(engine.log().archive.withheld), 0);
+        engine.trim_archive(by_all.max(engine.log().archive.withheld), 0);
         if self.leadership.as_ref().is_none_or(|leadership| leadership.snapshots.is_empty()) {
-            engine.trim(self.peers.applied_by_running(engine.group), for_absent);
+            engine.trim_archive(self.peers.applied_by_running(engine.group), for_absent);
         }
-        engine.trim(u64::MAX, for_running);
-        engine.unload(if engine.is_leader() { unit / RUNNING_FACTOR } else { 0 });
+        engine.trim_archive(u64::MAX, for_running);
+        engine.unload_entries(if engine.is_leader() { unit / RUNNING_FACTOR } else { 0 });
     }
 }

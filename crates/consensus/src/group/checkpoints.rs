@@ -1,61 +1,63 @@
-//! Checkpoints: images of the machine on disk, without its blobs. They shorten a start, and their walk finds the parts of the journal
-//! that can go. One is written piece by piece, so that the node serves meanwhile.
+//! Checkpoints: images of the state machine on disk, without its blobs. They shorten a start, and writing one finds the
+//! parts of the journal that can be freed. A checkpoint is written piece by piece, so that the node serves meanwhile.
 
 use super::Group;
-use crate::blob::{merged, total};
-use crate::journal::{Opening, STUCK_MS};
-use crate::{Checkpoint, Effect, Image, Live, Machine, Now, Work};
+use crate::blob::{merge_extents, total_bytes};
+use crate::journal::{CheckpointHeader, STUCK_MS};
+use crate::{CheckpointStep, Effect, Image, LiveBlobSet, Machine, Now, WorkSinceCheckpoint};
 
-/// The log between two checkpoints is so many times as large as an image, of which two copies are written. For large images it ends
-/// at [`crate::Setup::log_bytes`] times the second number, which limits the time of a start.
+/// The log between two checkpoints is `LOG_PER_IMAGE` times as large as an image, which is written twice. For large images
+/// it is capped at [`crate::Setup::log_bytes`] times `LOG_FACTOR_MAX`, which limits the time of a start.
 const LOG_PER_IMAGE: u64 = 16;
 const LOG_FACTOR_MAX: u64 = 16;
-/// Milliseconds without an entry after which less free space is worth a checkpoint.
+/// Milliseconds without a new entry after which a checkpoint is written even if it frees little space.
 const IDLE_MS: u64 = 2_000;
-/// Milliseconds before another attempt.
+/// Milliseconds before a failed checkpoint is tried again.
 const RETRY_MS: u64 = 1_000;
-/// A checkpoint has a copy of the entries that are not applied. It waits so many milliseconds for these to be few.
+/// Maximum wait in milliseconds for the unapplied entries to fall to `FEW_BYTES`, because a checkpoint has to copy them.
 const WAIT_MS: u64 = 100;
 const FEW_BYTES: usize = 1 << 20;
 
 pub(super) struct Checkpoints<I> {
-    writing: Option<Writing<I>>,
-    /// The ticket of the step that the driver carries out.
+    writing: Option<CheckpointInProgress<I>>,
+    /// The ticket of the checkpoint write that the driver is carrying out.
     step: Option<u64>,
-    /// The time since which the checkpoint on disk does not fit the replica any more. Raft rests until another one is there.
+    /// The time since which the checkpoint on disk no longer matches the replica. Raft is paused until a new checkpoint is
+    /// written.
     required_since: Option<u64>,
     retry_at: u64,
-    /// A checkpoint is due, and waits until then at most.
+    /// The latest time at which a checkpoint that is due begins.
     waits_until: Option<u64>,
-    /// The replicas have changed. A start with a damaged log takes them from the checkpoint.
+    /// True if the membership has changed, which needs a checkpoint: a start with a damaged log reads the members from
+    /// there.
     pub is_wanted: bool,
-    /// Of the last one: its address, the address before which only its blobs were kept, and their bytes.
+    /// The address of the last checkpoint, the address before which only its blobs were kept, and the size of these blobs.
     address: u64,
     collected: u64,
     live_bytes: u64,
-    /// The same bytes, if this process has written that checkpoint.
+    /// The exact value of `live_bytes`, if this process has written the last checkpoint.
     pub measured_bytes: Option<u64>,
     /// The stop of the node waits for a checkpoint that begins at this address or later.
     pub awaited: Option<u64>,
-    work: Work,
-    /// The last applied entry, and since when it is.
+    work: WorkSinceCheckpoint,
+    /// The index of the last applied entry, and the time at which it was applied.
     quiet: (u64, u64),
 }
 
-struct Writing<I> {
+struct CheckpointInProgress<I> {
     /// `None` when all pieces are written.
     image: Option<I>,
-    live: Live,
+    live: LiveBlobSet,
     address: u64,
-    /// The records from here on stay.
+    /// The journal records from this address on are kept.
     kept: u64,
-    /// The bytes of its blobs, once its last step is under way.
+    /// The total size of the checkpoint's blobs, known once its last write has begun.
     live_bytes: Option<u64>,
-    work: Work,
+    work: WorkSinceCheckpoint,
 }
 
 impl<I> Checkpoints<I> {
-    /// `live_bytes` is an upper limit.
+    /// `live_bytes` is an upper bound for the size of the blobs that are still needed.
     pub fn new(address: u64, live_bytes: u64) -> Checkpoints<I> {
         let (writing, step, required_since, retry_at, work, quiet) = Default::default();
         // The last process may have ended before it had removed its old files.
@@ -76,11 +78,12 @@ impl<I> Checkpoints<I> {
         }
     }
 
-    pub fn require(&mut self, now: Now) {
+    pub fn require_new(&mut self, now: Now) {
         (self.writing, self.step, self.required_since) = (None, None, Some(now.at));
     }
 
-    /// An earlier release would come to another state with the entries behind the last checkpoint. So a stop waits for a new one.
+    /// Makes a stop wait for a new checkpoint if later entries use new rules: an earlier release would replay them
+    /// differently.
     pub fn prepare_stop(&mut self, end: u64) {
         if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules)
         {
@@ -100,21 +103,21 @@ impl<I> Checkpoints<I> {
         self.required_since.is_some_and(|since| now.at >= since + STUCK_MS)
     }
 
-    /// The journal has no more bytes of blobs that are needed.
+    /// An upper bound for the size of the blobs in the journal that are still needed.
     pub fn live_bytes_max(&self, end: u64) -> u64 {
         self.live_bytes + end - self.address
     }
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// The answer to [`Effect::Checkpoint`].
+    /// Reports the result of an [`Effect::Checkpoint`].
     pub fn checkpoint_written(&mut self, ticket: u64, is_done: bool, now: Now) {
         let all = &mut self.checkpoints;
         if all.step.take_if(|step| *step == ticket).is_none() {
             return;
         }
         match all.writing.take_if(|writing| !is_done || writing.live_bytes.is_some()) {
-            Some(Writing { address, kept, live_bytes: Some(bytes), .. }) if is_done => {
+            Some(CheckpointInProgress { address, kept, live_bytes: Some(bytes), .. }) if is_done => {
                 (all.address, all.collected, all.live_bytes, all.required_since) =
                     (address, kept, bytes, None);
                 all.measured_bytes = Some(bytes);
@@ -136,19 +139,19 @@ impl<M: Machine, T> Group<M, T> {
         let step = match &mut all.writing {
             _ if all.step.is_some() => None,
             None => self.begin_checkpoint(now),
-            Some(Writing { image, live, .. }) => {
+            Some(CheckpointInProgress { image, live, .. }) => {
                 let piece = image.as_mut().and_then(|image| image.next_piece(live));
                 image.take_if(|_| piece.is_none());
-                piece.map(Checkpoint::Piece).or_else(|| self.end_checkpoint())
+                piece.map(CheckpointStep::Piece).or_else(|| self.end_checkpoint())
             }
         };
         if let Some(step) = step {
-            let ticket = *self.checkpoints.step.insert(self.journal.ticket());
+            let ticket = *self.checkpoints.step.insert(self.journal.next_ticket());
             self.out.push(Effect::Checkpoint(ticket, step));
         }
     }
 
-    fn begin_checkpoint(&mut self, now: Now) -> Option<Checkpoint> {
+    fn begin_checkpoint(&mut self, now: Now) -> Option<CheckpointStep> {
         let engine = self
             .engine
             .as_ref()
@@ -156,43 +159,53 @@ impl<M: Machine, T> Group<M, T> {
         let until = self.checkpoints.waits_until.take().unwrap_or(now.at + WAIT_MS);
         if !self.checkpoints.is_required() {
             self.is_checkpoint_due(now).then_some(())?;
-            if now.at < until && engine.bytes_under_way() > FEW_BYTES {
+            if now.at < until && engine.unapplied_bytes() > FEW_BYTES {
                 self.checkpoints.waits_until = Some(until);
                 return None;
             }
         }
-        let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed());
-        let opening = Opening::new(address, engine.head(&self.ledger), self.replica, engine.log());
-        let (lineage, notes, usage) = (self.lineage.clone(), self.notes(now), self.lineage.usage);
-        let opening = Opening { lineage, notes, usage, ..opening }.encode();
+        let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed_address());
+        let opening =
+            CheckpointHeader::new(address, engine.snapshot_head(&self.ledger), self.replica, engine.log());
+        let (lineage, notes, usage) = (self.lineage.clone(), self.journal_notes(now), self.lineage.usage);
+        let opening = CheckpointHeader { lineage, notes, usage, ..opening }.encode();
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
-        self.checkpoints.writing =
-            Some(Writing { image, live: Live::default(), address, kept, live_bytes: None, work });
+        self.checkpoints.writing = Some(CheckpointInProgress {
+            image,
+            live: LiveBlobSet::default(),
+            address,
+            kept,
+            live_bytes: None,
+            work,
+        });
         (self.journal.is_used, self.checkpoints.is_wanted) = (true, false);
-        Some(Checkpoint::Begin(opening))
+        Some(CheckpointStep::Begin(opening))
     }
 
-    fn end_checkpoint(&mut self) -> Option<Checkpoint> {
+    fn end_checkpoint(&mut self) -> Option<CheckpointStep> {
         self.checkpoints.writing.as_ref().filter(|writing| self.journal.is_synced(writing.address))?;
         let (unsent, writing) = (self.unsent_extents()?, self.checkpoints.writing.as_mut()?);
-        let live = merged([writing.live.extents(), unsent.clone()].concat());
-        writing.live_bytes = Some(total(&live));
-        self.checkpoints.work.freed += total(&unsent);
-        Some(Checkpoint::End { before: writing.kept, live })
+        let live = merge_extents([writing.live.extents(), unsent.clone()].concat());
+        writing.live_bytes = Some(total_bytes(&live));
+        self.checkpoints.work.freed += total_bytes(&unsent);
+        Some(CheckpointStep::End { before: writing.kept, live })
     }
 
-    /// The address from which on all records are needed.
-    fn first_needed(&self) -> u64 {
+    /// The journal address from which on all records are needed.
+    fn first_needed_address(&self) -> u64 {
         let log = self.engine.as_ref().and_then(|engine| engine.log().first_record());
         let snapshot = self.incoming.as_ref().map(|incoming| incoming.address);
-        [log, snapshot, self.machine.first_lent()].into_iter().flatten().fold(self.journal.end, u64::min)
+        [log, snapshot, self.machine.lowest_loadable_address()]
+            .into_iter()
+            .flatten()
+            .fold(self.journal.end, u64::min)
     }
 
     /// True if the log has outgrown the image or a good part of the disk can be freed, and there is space for a checkpoint.
     fn is_checkpoint_due(&self, now: Now) -> bool {
         let (all, unit, image) = (&self.checkpoints, self.setup.log_bytes, self.machine.size().image);
         let interval = (LOG_PER_IMAGE * image).min((LOG_FACTOR_MAX * unit).max(2 * image)).max(unit);
-        let released = self.first_needed().min(all.address).saturating_sub(all.collected);
+        let released = self.first_needed_address().min(all.address).saturating_sub(all.collected);
         let freed = all.work.freed.min(all.live_bytes_max(self.journal.end));
         let grown = self.journal.end - all.address;
         let is_due = if self.lacks_disk() {

@@ -4,61 +4,65 @@
 use super::Group;
 use crate::frame::Status;
 use crate::id::ReplicaId;
-use crate::journal::Head;
-use crate::ledger::Ledger;
+use crate::journal::SnapshotHead;
+use crate::ledger::ProposalLedger;
 use crate::{Effect, Event, Fork, Machine, Now};
 
 /// Milliseconds for which a leader has to contradict committed entries. A deposed leader may do so too, but steps down sooner.
 const CONTRADICTION_MS: u64 = 2_000;
 
 impl<M: Machine, T> Group<M, T> {
-    /// Gives up the vote if another node has seen this replica further than it is.
-    pub(super) fn check_progress(&mut self, status: &Status, now: Now) {
+    /// Gives up the vote if another node has seen this replica apply entries that its log no longer has.
+    pub(super) fn check_for_lost_entries(&mut self, status: &Status, now: Now) {
         let (Some(engine), Some(regard)) = (&self.engine, status.regard) else { return };
         if status.group != Some(engine.group) || regard.replica != self.replica {
             return;
         }
-        if regard.applied > engine.last().1 {
-            // A leader has added entries of its own to the old copy.
-            if self.own_term == 0 { self.give_up_id(Event::OldCopy, now) } else { self.diverge(now) }
+        if regard.applied > engine.last_entry_id().1 {
+            // If this node has led since its start, it has added entries to the old copy, and the log has diverged.
+            if self.own_term == 0 {
+                self.renew_replica_id(Event::OldCopy, now)
+            } else {
+                self.recover_from_divergence(now)
+            }
         }
     }
 
-    /// The leader of this term has sent other entries than those that are applied here.
-    pub(super) fn note_contradiction(&mut self, term: u64, now: Now) {
+    /// Records that the leader of this term has sent entries that conflict with entries that are applied here.
+    pub(super) fn record_log_conflict(&mut self, term: u64, now: Now) {
         self.contradicted.take_if(|(earlier, _)| *earlier != term);
         let (_, since) = *self.contradicted.get_or_insert((term, now.at));
         if now.at >= since + CONTRADICTION_MS {
-            self.diverge(now);
+            self.recover_from_divergence(now);
         }
     }
 
     /// True if a snapshot of this group lacks entries that are applied here.
-    pub(super) fn is_contradicted_by(&self, head: &Head) -> bool {
+    pub(super) fn is_contradicted_by(&self, head: &SnapshotHead) -> bool {
         self.engine.as_ref().filter(|engine| engine.group == head.group).is_some_and(|engine| {
             engine.contradicts(head.term, head.index)
                 || (head.index >= engine.applied && !head.ledger.includes(&self.ledger))
         })
     }
 
-    /// Brings the state to the other side of the fork.
-    pub(super) fn diverge(&mut self, now: Now) {
-        self.apply_rest(now);
-        self.set_aside(Fork::default());
-        self.discard(Event::Diverged);
+    /// Sets the diverged state aside for an import into the other history, and begins again without state.
+    pub(super) fn recover_from_divergence(&mut self, now: Now) {
+        self.apply_remaining_entries(now);
+        self.set_aside_for_import(Fork::default());
+        self.discard_state(Event::Diverged);
     }
 
-    pub(super) fn set_aside(&mut self, fork: Fork) {
+    pub(super) fn set_aside_for_import(&mut self, fork: Fork) {
         self.proposals.salvaged.extend(self.machine.salvage(fork));
         self.out.push(Effect::SetAside(fork));
     }
 
     /// Begins anew as a replica without state.
-    pub(super) fn discard(&mut self, why: Event) {
+    pub(super) fn discard_state(&mut self, why: Event) {
         self.machine.install(self.machine.loader());
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         (self.engine, self.leadership, self.contradicted, self.lineage) = Default::default();
-        (self.ledger, self.own_term, self.setup.is_wanted) = (Ledger::default(), 0, true);
+        (self.ledger, self.own_term, self.setup.is_wanted) = (ProposalLedger::default(), 0, true);
         self.clear_journal();
         self.out.push(Effect::Event(why));
     }

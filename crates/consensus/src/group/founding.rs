@@ -1,4 +1,5 @@
-//! The beginnings of a replica without a snapshot: from the journal, as the first of its cluster, and after the loss of a quorum.
+//! The ways in which a replica begins without a snapshot: from its journal, as the first of its cluster, or after a lost
+//! quorum.
 
 use std::cmp::Reverse;
 
@@ -6,84 +7,91 @@ use raft::eraftpb::EntryType;
 
 use super::Group;
 use super::checkpoints::Checkpoints;
-use crate::clock::Clock;
-use crate::engine::Engine;
+use crate::clock::LogClock;
+use crate::engine::RaftEngine;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::EntryHead;
-use crate::lineage::{Founding, Prefix, Usage};
+use crate::lineage::{GenerationStart, LogPrefix, Usage};
 use crate::log::{Log, Replicas};
-use crate::notes::Moment;
+use crate::notes::ClockReadings;
 use crate::plan::Change;
-use crate::recovery::Stored;
-use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
+use crate::recovery::RecoveredReplica;
+use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
-/// Milliseconds for which a survivor has to have the longest log. The statuses of the others are final by then.
+/// Milliseconds for which a survivor must have the longest log before it takes over. The other statuses are final by then.
 const HEIR_MS: u64 = 1_200;
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn resume(&mut self, stored: Stored, noted: Moment, now: Now) {
-        let Stored { group, replica, log, ledger, lineage, checkpoint, .. } = stored;
-        let latest = log.since(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
+    pub(super) fn resume_from_journal(&mut self, stored: RecoveredReplica, noted: ClockReadings, now: Now) {
+        let RecoveredReplica { group, replica, log, ledger, lineage, checkpoint, .. } = stored;
+        let latest =
+            log.entries_after(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
         let latest = latest.map_or(ledger.time, |latest| latest.time).time;
-        self.clock = Clock::new(log.last(), latest.max(noted.time_at(now.unix, self.uptime(now))), now);
+        self.clock =
+            LogClock::new(log.last(), latest.max(noted.earliest_log_time(now.unix, self.uptime(now))), now);
         (self.ledger, self.lineage) = (ledger, lineage);
         self.checkpoints = Checkpoints::new(checkpoint, self.machine.size().blobs.min(checkpoint));
         self.was_only_copy = log.replicas.all().eq([replica]);
-        // A node may have got a new identity, as the record of its members was lost.
+        // A node may have got a new identity, because its stored member list was lost.
         if replica.node() == self.setup.node {
             self.replica = replica;
         }
         // The last process may have ended between a write and its sync.
         let (sync, applied) = (self.journal.sync(now.at, &mut self.out), log.archive.last);
-        self.engine.insert(Engine::new(group, self.replica, log, applied)).wait_for(sync);
+        self.engine.insert(RaftEngine::new(group, self.replica, log, applied)).wait_for_sync(sync);
     }
 
-    /// The replica has lost records. The rest of its log is still true, but its votes and confirmations must not count any more.
-    pub(super) fn give_up_id(&mut self, why: Event, now: Now) {
+    /// Takes a new replica id after a loss of records. The rest of the log is valid, but earlier votes and confirmations are
+    /// not.
+    pub(super) fn renew_replica_id(&mut self, why: Event, now: Now) {
         self.finish_entry(now);
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
-        self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
+        self.engine = self.engine.take().map(|engine| engine.with_replica_id(self.replica));
         (self.leadership, self.was_only_copy, self.torn_id) = (None, false, None);
-        self.checkpoints.require(now);
+        self.checkpoints.require_new(now);
         self.out.push(Effect::Event(why));
     }
 
-    /// Sets whether this node may begin a log. It may not while its cluster could be out of reach.
+    /// Sets whether this node may create a new Raft log. It must not while its cluster may only be unreachable.
     pub fn set_may_found(&mut self, may_found: bool) {
         self.may_found = may_found;
     }
 
-    /// True while [`Group::set_may_found`] keeps this node without a log, or with one whose members it has forgotten.
-    pub fn is_held_back(&self, now: Now) -> bool {
-        let had_others = |engine: &Engine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
+    /// True while [`Group::set_may_found`] keeps this node without a log, or with a log whose members it has forgotten.
+    pub fn is_founding_blocked(&self, now: Now) -> bool {
+        let had_others =
+            |engine: &RaftEngine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
         let has_lost_members = self.peers.is_empty() && self.engine.as_ref().is_some_and(had_others);
         !self.may_found && (!self.exists(now) || has_lost_members)
     }
 
-    /// True until a generation that this node has founded is on disk. Only that commits the last entries of the former one, so
-    /// their output has to wait.
+    /// True until a new log generation that this node has founded is on disk. Only that write commits the last entries of
+    /// the former generation, so their output has to wait.
     pub fn is_founding(&self) -> bool {
         self.lineage.founding.is_some() && self.own_term == 0 && self.checkpoints.is_required()
     }
 
-    pub(super) fn found_if_due(&mut self, now: Now) {
-        let missed = self.count_down(now);
+    pub(super) fn found_generation_if_due(&mut self, now: Now) {
+        let missed = self.advance_alone_countdown(now);
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
-            if is_first && self.may_found && self.unheard(now).is_empty() && !self.is_superseded(now) {
-                self.clock = Clock::new(0, 0, now);
-                self.found(1, 0, now);
+            if is_first && self.may_found && self.silent_nodes(now).is_empty() && !self.is_superseded(now) {
+                self.clock = LogClock::new(0, 0, now);
+                self.found_history(1, 0, now);
                 self.proposals.push_salvaged();
                 self.out.push(Effect::Event(Event::Founded));
             }
             return;
         };
-        let gone = self.inherits(engine, now);
+        let gone = self.gone_voters_if_successor(engine, now);
         self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| gone.is_some());
         if let Some(founding) = &mut self.lineage.founding {
-            let has_company = self.peers.statuses(now.at).any(|status| status.group == Some(engine.group));
-            founding.without.take_if(|other| has_company || self.peers.standing(*other) == Standing::Gone);
+            let has_company =
+                self.peers.recent_statuses(now.at).any(|status| status.group == Some(engine.group));
+            founding
+                .without
+                .take_if(|other| has_company || self.peers.member_state(*other) == MemberState::Gone);
         }
         if !engine.is_idle() || self.checkpoints.is_required() {
             return;
@@ -91,57 +99,60 @@ impl<M: Machine, T> Group<M, T> {
         let is_over = self.heir_since.is_some_and(|since| now.at >= since + HEIR_MS);
         let is_last = self.peers.members().next().is_none();
         if let Some(gone) = gone.filter(|_| is_last || is_over) {
-            // A single node that has got another name has another identity too, and still all its records.
+            // A single node that was renamed has a new identity, but still has all its records.
             let is_renamed = self.peers.is_empty() && self.was_only_copy;
-            self.found_next(None, now);
+            self.found_next_generation(None, now);
             self.lineage.usage = Usage::Served;
             self.out.push(Effect::Event(if is_renamed { Event::Founded } else { Event::Recovered { gone } }));
         } else if let Some(without) = missed {
-            self.go_on_alone(without, now);
-        } else if let Some(rival) = self.lesser_rival(now) {
-            self.outrank(rival, now);
+            self.continue_alone(without, now);
+        } else if let Some(rival) = self.less_used_rival(now) {
+            self.outrank_rival(rival, now);
         }
     }
 
-    /// Founds the next generation with all entries of this one.
-    pub(super) fn found_next(&mut self, without: Option<NodeKey>, now: Now) {
-        self.found_above(0, without, now);
+    /// Founds the next generation of the Raft log, with all entries of the current generation.
+    pub(super) fn found_next_generation(&mut self, without: Option<NodeKey>, now: Now) {
+        self.found_generation_above(0, without, now);
     }
 
-    /// The same, and the new generation is also higher than `other`.
-    pub(super) fn found_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
+    /// Founds the next generation of the Raft log, with a number that is also higher than `other`.
+    pub(super) fn found_generation_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
         let Some(engine) = &self.engine else { return };
-        let (group, last) = (engine.group, engine.last());
-        let unapplied = engine.log().located_since(engine.applied).next();
+        let (group, last) = (engine.group, engine.last_entry_id());
+        let unapplied = engine.log().located_entries_after(engine.applied).next();
         let address = unapplied.map_or(self.journal.end, |(_, at)| at.record);
-        let committed = Prefix(group, engine.last_applied());
-        self.lineage.found(Prefix(group, last), Founding { committed, address, without });
-        self.apply_rest(now);
-        self.found(group.generation.max(other) + 1, last.1, now);
+        let committed = LogPrefix(group, engine.last_applied());
+        self.lineage
+            .record_new_generation(LogPrefix(group, last), GenerationStart { committed, address, without });
+        self.apply_remaining_entries(now);
+        self.found_history(group.generation.max(other) + 1, last.1, now);
     }
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
-    fn inherits(&self, engine: &Engine, now: Now) -> Option<Vec<NodeKey>> {
-        let must_wait = self.is_superseded(now) || self.is_held_back(now) || !self.unheard(now).is_empty();
+    fn gone_voters_if_successor(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
+        let must_wait =
+            self.is_superseded(now) || self.is_founding_blocked(now) || !self.silent_nodes(now).is_empty();
         if engine.leader().is_some() || must_wait {
             return None;
         }
-        let others = || self.peers.statuses(now.at).filter(|status| status.group == Some(engine.group));
-        // Damaged logs may lack the entries that made others voters, and a node that was cleaned away may be one of them. The longest
-        // log has all entries of an intact one.
+        let others =
+            || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
+        // If all survivors are damaged, wait for absent nodes: damaged logs may lack the entries that made others voters,
+        // and a node that was cleaned away may be such a voter. Otherwise the longest log has all entries of an intact log.
         let mut survivors = others().map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
         let are_all_damaged = survivors.all(|own| engine.log().replicas.all().all(|id| id != own));
         if are_all_damaged && self.peers.absent().next().is_some() {
             return None;
         }
         let is_longest =
-            others().all(|s| !s.has_leader && (s.last, s.replica) < (engine.last(), self.replica));
-        is_longest.then(|| self.lost_quorum(engine, now)).flatten()
+            others().all(|s| !s.has_leader && (s.last, s.replica) < (engine.last_entry_id(), self.replica));
+        is_longest.then(|| self.gone_voters_if_no_quorum(engine, now)).flatten()
     }
 
-    /// Returns the voters that are gone for good, if the others are no quorum: now, or after changes that each leader has to apply.
-    /// Another node may have applied those already. It could not be elected then, and its log is not the longest.
-    fn lost_quorum(&self, engine: &Engine, now: Now) -> Option<Vec<NodeKey>> {
+    /// Returns the voters that are permanently gone if the others are no quorum, now or after membership changes that each
+    /// leader has to apply. A node that has already applied those could not be elected, and its log is not the longest.
+    fn gone_voters_if_no_quorum(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
         let is_gone = |id: &ReplicaId| {
             *id != self.replica
                 && (id.node() == self.setup.node
@@ -150,7 +161,7 @@ impl<M: Machine, T> Group<M, T> {
         };
         let mut voters = engine.log().replicas.voters.clone();
         let mut changes =
-            engine.log().since(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
+            engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
         loop {
             let (gone, left): (Vec<ReplicaId>, Vec<ReplicaId>) = voters.iter().copied().partition(is_gone);
             if !gone.is_empty() && gone.len() >= left.len() {
@@ -163,7 +174,7 @@ impl<M: Machine, T> Group<M, T> {
             let lacks_it = |id: &&ReplicaId| {
                 **id != self.replica && !self.peers.status(id.node(), now.at).is_some_and(has_it)
             };
-            // These could elect a leader that drops the change.
+            // The surviving voters that lack this membership change could elect a leader that drops it.
             if 2 * left.iter().filter(lacks_it).count() > voters.len() {
                 return None;
             }
@@ -175,7 +186,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Nodes that may have a log and do not answer.
-    pub fn unheard(&self, now: Now) -> Vec<NodeKey> {
+    pub fn silent_nodes(&self, now: Now) -> Vec<NodeKey> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
         if nodes.is_empty() {
@@ -192,20 +203,22 @@ impl<M: Machine, T> Group<M, T> {
         nodes
     }
 
-    /// A node that has never known another one has got its journal from a former life.
+    /// True if a node is permanently gone. If this node knows no peer at all, its journal is from an earlier cluster, and
+    /// all are gone.
     fn is_forgotten(&self, node: NodeKey) -> bool {
-        self.peers.standing(node) == Standing::Gone || self.peers.is_empty()
+        self.peers.member_state(node) == MemberState::Gone || self.peers.is_empty()
     }
 
-    /// Begins a history with the present state, behind the entry `last`, and with this replica as the only one.
-    fn found(&mut self, generation: u32, last: u64, now: Now) {
+    /// Begins a Raft history with the current state, after the entry `last`, and with this replica as the only member.
+    fn found_history(&mut self, generation: u32, last: u64, now: Now) {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
-        let log = Log::after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
-        self.engine = Some(Engine::new(group, self.replica, log, last + 1));
+        let log =
+            Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
+        self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1));
         (self.leadership, self.own_term, self.heir_since, self.countdown) = Default::default();
-        // The terms begin anew, so the new leader may have that of the old one.
+        // Resend the proposals explicitly: the terms begin anew, so the new leader may have the same term as the old leader.
         self.proposals.resend();
         (self.ledger.time.time, self.ledger.time.unix) = (self.clock.read(now), now.unix);
-        self.checkpoints.require(now);
+        self.checkpoints.require_new(now);
     }
 }

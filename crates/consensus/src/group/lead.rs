@@ -5,36 +5,37 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::Group;
-use super::snapshots::Outgoing;
-use crate::archive::Span;
-use crate::budget::Budget;
+use super::snapshots::OutgoingSnapshot;
+use crate::archive::EntrySpan;
+use crate::budget::SendBudget;
 use crate::codec::Raw;
-use crate::engine::Engine;
+use crate::engine::RaftEngine;
 use crate::id::ReplicaId;
-use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
-use crate::plan::{Health, Step, Survey};
-use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
+use crate::ledger::{EntryHead, LogTime, Proposal, ProposalLedger};
+use crate::plan::{Health, PlanStep, ReplicaSurvey};
+use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
-/// Entries that are under way at a time. Proposals queue up meanwhile, so entries grow with the load.
+/// Maximum number of entries in flight. Proposals queue up meanwhile, so entries grow with the load.
 const UNDER_WAY_MAX: u64 = 2;
-/// Full entries gain nothing by waiting. They follow up to so many bytes, so that the disk has the next ones when a sync ends.
+/// Full entries may exceed `UNDER_WAY_MAX` up to this number of bytes in flight, so that the disk has work when a sync ends.
 const UNDER_WAY_BYTES: usize = 4 << 20;
-/// An entry takes no further proposal once it has so many bytes.
+/// An entry takes no further proposal once it has this number of bytes.
 const ENTRY_BYTES: usize = 256 << 10;
-/// Bytes of proposals that wait for an entry. Further ones are dropped, and their nodes repeat them.
+/// Maximum number of bytes of proposals that wait for an entry. Further proposals are dropped, and their nodes repeat them.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Bytes of an encoded proposal without contents, roughly.
 const PROPOSAL_BYTES: usize = 32;
-/// Milliseconds of silence after which a node is lost: if the cluster counts it as down, and in any case.
+/// Milliseconds of silence after which a node is lost: `DOWN_MS` if the cluster counts it as down, and otherwise
+/// `SILENT_MS`.
 const DOWN_MS: u64 = 1_000;
 const SILENT_MS: u64 = 5_000;
 /// Milliseconds of silence after which a learner takes the place of a voter.
 const REPLACE_MS: u64 = 10_000;
 /// Milliseconds before a stop changes the voters. Nodes that all stop at once keep their votes, so that any quorum can start again.
 const STOPS_MS: u64 = 500;
-/// Milliseconds of silence after which a node that stops has probably gone.
+/// Milliseconds of silence after which a stopping node has probably exited.
 pub(super) const STOPPED_MS: u64 = 300;
-/// Entries that a replica may lack and still count as caught up.
+/// Maximum number of entries that a replica may lack and still count as caught up.
 const CAUGHT_UP: u64 = 16;
 
 /// The state of a leader, for one term.
@@ -42,17 +43,17 @@ pub(super) struct Leadership<I> {
     queue: VecDeque<Proposal<Bytes>>,
     queue_bytes: usize,
     /// The ledger as it will be when all entries are applied.
-    ahead: Option<Ledger>,
-    /// The same of the rules.
+    ahead: Option<ProposalLedger>,
+    /// The version of the state machine rules that will be in force when all entries are applied.
     rules: Option<u8>,
-    /// The last plan has found something to change, so the next one does not wait for a tick.
+    /// True if the last membership plan found something to change, so that the next plan does not wait for a tick.
     is_changing: bool,
-    /// The time since which a stop would cost the quorum.
+    /// The time since which the announced stops of nodes would break the quorum.
     stops_since: Option<u64>,
-    pub snapshots: BTreeMap<NodeKey, Outgoing<I>>,
+    pub snapshots: BTreeMap<NodeKey, OutgoingSnapshot<I>>,
     /// Spans of the archive that are being read, with their tickets.
-    pub spans: Vec<(u64, Span)>,
-    pub budget: Budget,
+    pub spans: Vec<(u64, EntrySpan)>,
+    pub budget: SendBudget,
 }
 
 impl<I> Leadership<I> {
@@ -65,8 +66,8 @@ impl<I> Leadership<I> {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn note_role(&mut self) {
-        match self.engine.as_ref().filter(|engine| engine.is_leader()).map(Engine::term) {
+    pub(super) fn update_leadership(&mut self) {
+        match self.engine.as_ref().filter(|engine| engine.is_leader()).map(RaftEngine::term) {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
@@ -92,10 +93,10 @@ impl<M: Machine, T> Group<M, T> {
     /// Appends an entry if proposals wait, a node is lost, or something is due in the machine.
     pub(super) fn append_entry(&mut self, now: Now) {
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
-        let under_way = engine.last().1 - engine.applied;
+        let under_way = engine.last_entry_id().1 - engine.applied;
         let may_follow = || {
             leadership.queue_bytes >= ENTRY_BYTES
-                && engine.bytes_under_way() < UNDER_WAY_BYTES
+                && engine.unapplied_bytes() < UNDER_WAY_BYTES
                 && !self.checkpoints.is_waiting(now)
         };
         if !engine.may_propose() || (under_way >= UNDER_WAY_MAX && !may_follow()) {
@@ -105,25 +106,28 @@ impl<M: Machine, T> Group<M, T> {
         let time = LogTime { time: self.clock.read(now), unix: now.unix };
         let mut head = EntryHead { time, lost: Vec::new(), forgotten: Vec::new() };
         for (node, origin) in ahead.origins.iter_mut().filter(|(node, _)| **node != self.setup.node) {
-            let standing = self.peers.standing(*node);
-            let limit = if standing == Standing::Running { SILENT_MS } else { DOWN_MS };
-            // Such a node answers, but this history does not learn which of its connections end.
+            let standing = self.peers.member_state(*node);
+            let limit = if standing == MemberState::Running { SILENT_MS } else { DOWN_MS };
+            // A node with a rival history counts as lost: it answers, but this history does not learn which of its
+            // connections end.
             let rival = self.peers.last_status(*node).and_then(|status| status.group);
             let has_own_history = rival.is_some_and(|rival| self.lineage.is_rival(engine.group, rival));
-            if standing == Standing::Gone {
+            if standing == MemberState::Gone {
                 head.forgotten.push(*node);
-            } else if (has_own_history || self.peers.silence(*node, now.at) >= limit)
+            } else if (has_own_history || self.peers.silence_ms(*node, now.at) >= limit)
                 && !std::mem::replace(&mut origin.is_lost, true)
             {
                 head.lost.push(*node);
             }
         }
         let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
-        // The rules rise when all nodes are known to have them, and fall only for one that is known to lack them.
+        // The rules version rises when all nodes are known to support it, and falls only for a node that is known to lack
+        // it.
         let last = leadership.rules.unwrap_or(self.machine.rules());
-        let members = self.peers.members().map(|node| self.heard.of(node));
+        let members = self.peers.members().map(|node| self.heard.progress_of(node));
         let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
-        let replicas = replicas.map(|id| self.heard.of(id.node()).filter(|heard| heard.replica == id));
+        let replicas =
+            replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
         let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.rules));
         let rules = *leadership.rules.insert(known.fold(self.setup.rules, u8::min));
         let mut is_needed = is_due || rules != last || !head.lost.is_empty() || !head.forgotten.is_empty();
@@ -136,13 +140,13 @@ impl<M: Machine, T> Group<M, T> {
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
         let mut settled = Vec::new();
         for node in head.lost.iter().chain(&head.forgotten) {
-            codec::put(&mut settled, &self.peers.settled(*node));
+            codec::put(&mut settled, &self.peers.settled_time(*node));
         }
-        codec::put(&mut entry, &(&head, Proposal::naming(rules, &settled)));
+        codec::put(&mut entry, &(&head, Proposal::rules_marker(rules, &settled)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {
-                codec::put(&mut entry, &proposal.with(Raw(&proposal.bytes)));
+                codec::put(&mut entry, &proposal.with_bytes(Raw(&proposal.bytes)));
                 is_needed = true;
             }
         }
@@ -152,30 +156,30 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    pub(super) fn change_replicas(&mut self, is_tick: bool, now: Now) {
+    pub(super) fn plan_membership_change(&mut self, is_tick: bool, now: Now) {
         let (Some(engine), Some(leadership)) = (&self.engine, &self.leadership) else { return };
-        if !(is_tick || leadership.is_changing) || !engine.may_propose() || engine.is_changing() {
+        if !(is_tick || leadership.is_changing) || !engine.may_propose() || engine.has_pending_conf_change() {
             return;
         }
-        let survey = self.survey(engine, now);
+        let survey = self.survey_replicas(engine, now);
         let step = survey.next_step(self.setup.voters);
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
         leadership.stops_since =
             leadership.stops_since.or(Some(now.at)).filter(|_| survey.stop_costs_quorum());
         match step {
-            Some(Step::Change(change)) => engine.propose_change(change),
-            Some(Step::HandOver(to)) => engine.hand_over(to),
+            Some(PlanStep::Change(change)) => engine.propose_change(change),
+            Some(PlanStep::HandOver(to)) => engine.transfer_leadership(to),
             None => {}
         }
     }
 
-    pub(super) fn survey(&self, engine: &Engine, now: Now) -> Survey {
+    pub(super) fn survey_replicas(&self, engine: &RaftEngine, now: Now) -> ReplicaSurvey {
         let replicas = &engine.log().replicas;
         let [voters, learners] = [&replicas.voters, &replicas.learners].map(|ids| {
             ids.iter()
                 .filter(|id| **id != self.replica)
-                .map(|id| (self.health(engine, *id, now), *id))
+                .map(|id| (self.replica_health(engine, *id, now), *id))
                 .collect()
         });
         let leader = match (self.journal.is_stuck(now.at), self.is_stopping) {
@@ -183,16 +187,19 @@ impl<M: Machine, T> Group<M, T> {
             (_, true) => Health::Stopping,
             _ => Health::Fit,
         };
-        // A replica must not get entries whose rules it does not know.
+        // Add only a replica that supports the current rules version, because it must not get entries that it cannot apply.
         let rules = self.machine.rules().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
-        let mut heard =
-            self.peers.statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
+        let mut heard = self
+            .peers
+            .recent_statuses(now.at)
+            .filter(|status| status.rules >= rules)
+            .map(|status| status.replica);
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
-        let faster = self.slow_disk(now).map(|slow| slow.fastest);
+        let faster = self.detect_slow_disk(now).map(|slow| slow.fastest);
         let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
-        Survey {
+        ReplicaSurvey {
             leader,
             voters,
             learners,
@@ -204,15 +211,15 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {
-        let (node, matched) = (replica.node(), engine.matched(replica));
+    fn replica_health(&self, engine: &RaftEngine, replica: ReplicaId, now: Now) -> Health {
+        let (node, matched) = (replica.node(), engine.match_index(replica));
         match self.peers.status(node, now.at) {
             _ if self.peers.is_gone(replica, now.at) || !self.peers.is_member(node) => Health::Gone,
-            None if self.peers.silence(node, now.at) >= REPLACE_MS => Health::Failing,
+            None if self.peers.silence_ms(node, now.at) >= REPLACE_MS => Health::Failing,
             None if self.peers.last_status(node).is_some_and(|last| last.is_stopping) => Health::Failing,
             None => Health::Silent,
             Some(status) if status.is_stuck => Health::Failing,
-            Some(status) if status.is_stopping && self.peers.silence(node, now.at) >= STOPPED_MS => {
+            Some(status) if status.is_stopping && self.peers.silence_ms(node, now.at) >= STOPPED_MS => {
                 Health::Failing
             }
             Some(status) if status.is_stopping => Health::Stopping,

@@ -1,37 +1,39 @@
-//! The chances of a proposal that waits (ADR 0063). The user of the group decides by them how long its clients wait.
+//! Tells whether a waiting proposal is likely to be committed (ADR 0063). The caller decides from this how long its clients
+//! wait.
 
 use super::Group;
 use crate::{Machine, Now};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Outlook {
+pub enum CommitOutlook {
     /// Too few voters answer, or disks fail. Another node may do better.
     #[default]
     NoQuorum,
     /// Enough voters answer. A proposal waits only for disks, an election or a snapshot.
     Reachable,
-    /// This node is about to go on without the other one of two.
+    /// This node is about to continue without its peer in a two-node cluster.
     GoingAlone,
-    /// It does so, and its log has no later proposal of the other node.
+    /// This node continues without its peer, and its log has no later proposal of that peer.
     Alone,
 }
 
 impl<M: Machine, T> Group<M, T> {
-    pub fn outlook(&self, now: Now) -> Outlook {
+    pub fn commit_outlook(&self, now: Now) -> CommitOutlook {
         if !self.capacity.is_writable || self.unfit_snapshot.is_some() {
-            Outlook::NoQuorum
+            CommitOutlook::NoQuorum
         } else if self.countdown.is_some() && !self.is_stuck(now) {
-            Outlook::GoingAlone
+            CommitOutlook::GoingAlone
         } else if self.is_alone() && !self.is_superseded(now) {
-            Outlook::Alone
+            CommitOutlook::Alone
         } else if self.is_superseded(now) || self.heir_since.is_some() || self.reaches_quorum(now) {
-            Outlook::Reachable
+            CommitOutlook::Reachable
         } else {
-            Outlook::NoQuorum
+            CommitOutlook::NoQuorum
         }
     }
 
-    /// True if the leader has this node's history, and only a working disk or a snapshot keeps the node from following.
+    /// True if the leader has this node's history, and the node only waits for its working disk or for a snapshot before it
+    /// follows.
     pub fn is_catching_up(&self, now: Now) -> bool {
         let is_busy = self.is_stuck(now) || self.incoming.is_some() || self.checkpoints.is_required();
         is_busy && self.capacity.is_writable && !self.is_superseded(now)
@@ -39,13 +41,13 @@ impl<M: Machine, T> Group<M, T> {
 
     fn reaches_quorum(&self, now: Now) -> bool {
         let Some(engine) = &self.engine else { return false };
-        if self.is_left_out(now) {
+        if self.cannot_follow_leader(now) {
             return self.is_catching_up(now);
         }
         let voters = &engine.log().replicas.voters;
-        let heard = || self.peers.statuses(now.at).filter(|status| voters.contains(&status.replica));
+        let heard = || self.peers.recent_statuses(now.at).filter(|status| voters.contains(&status.replica));
         let failing = heard().filter(|status| status.is_failing).count();
-        // A follower need not hear the voters that its leader hears.
+        // With a known leader, count all voters: a follower need not hear the voters that its leader hears.
         let answering = match engine.leader() {
             Some(_) => voters.len(),
             None => heard().count() + usize::from(voters.contains(&self.replica)),

@@ -1,26 +1,27 @@
-//! Reads of the journal. Each has a ticket, for which its owner asks in every turn.
+//! Reads of the journal. Each read has a ticket, with which its owner polls for the result in every turn.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::journal::Journal;
-use crate::{Effect, Now, Read};
+use crate::{Effect, JournalRead, Now};
 
 #[derive(Default)]
-pub(super) struct Reads {
-    /// Reads that the driver does not know yet, each behind the address up to which the journal has to be on disk for it.
-    waiting: Vec<(u64, u64, Read)>,
+pub(super) struct JournalReads {
+    /// Reads not yet passed to the driver: the address up to which the journal has to be synced first, the ticket, and the
+    /// read.
+    waiting: Vec<(u64, u64, JournalRead)>,
     pub done: BTreeMap<u64, Vec<Bytes>>,
 }
 
-impl Reads {
-    pub fn start(&mut self, read: Read, journal: &mut Journal) -> u64 {
+impl JournalReads {
+    pub fn start(&mut self, read: JournalRead, journal: &mut Journal) -> u64 {
         let end = match &read {
-            Read::Bytes(ranges) => ranges.iter().map(|range| range.end).max().unwrap_or(0),
-            Read::Records(range) => range.end,
+            JournalRead::Bytes(ranges) => ranges.iter().map(|range| range.end).max().unwrap_or(0),
+            JournalRead::Records(range) => range.end,
         };
-        let ticket = journal.ticket();
+        let ticket = journal.next_ticket();
         self.waiting.push((end.min(journal.end), ticket, read));
         ticket
     }

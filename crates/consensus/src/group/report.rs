@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::id::ReplicaId;
-use crate::{Machine, Marks, NodeKey, Now, Shortage, SlowDisk};
+use crate::{EffectMarks, Machine, NodeKey, Now, Shortage, SlowDisk};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -15,40 +15,41 @@ pub enum Role {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Report {
+pub struct GroupReport {
     pub role: Role,
     pub leader: Option<NodeKey>,
     pub voters: Vec<NodeKey>,
     /// The voters that answer and whose disks work, with the index of the last entry of each.
     pub copies: Vec<(NodeKey, u64)>,
-    /// See [`Group::unheard`].
+    /// Nodes that may have a log and do not answer, see [`Group::silent_nodes`].
     pub unheard: Vec<NodeKey>,
-    /// 0: the node has no state.
+    /// The generation of the Raft log, or 0 if the node has no state.
     pub generation: u32,
     pub term: u64,
     pub applied: u64,
-    /// Entries of the leader that are not applied here.
+    /// Number of entries of the leader that are not applied here.
     pub lag: u64,
     pub journal_bytes: u64,
-    /// Bytes that have come of a snapshot, and all its bytes if they are known.
+    /// Bytes received of an incoming snapshot, and its total size if that is known.
     pub snapshot_bytes: Option<u64>,
     pub snapshot_total: Option<u64>,
     /// The bytes of a snapshot for which the disk has no space.
     pub unfit_snapshot: Option<u64>,
-    /// See [`Group::is_alone`].
+    /// True while this node continues without its peer, see [`Group::is_alone`].
     pub is_alone: bool,
-    /// The disk does not take the journal.
+    /// True if the disk does not complete journal writes.
     pub is_stuck: bool,
-    /// See [`Group::is_held_back`].
+    /// True while this node may not create a Raft log, see [`Group::is_founding_blocked`].
     pub is_held_back: bool,
     pub shortage: Option<Shortage>,
     pub slow_disk: Option<SlowDisk>,
-    /// The voters of a rack without which the others are no quorum, if the loss of one voter would leave one.
+    /// The voters of a rack whose failure would break the quorum. Empty if the failure of any single voter would break it
+    /// too.
     pub vital_rack: Vec<NodeKey>,
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// False while no node asks for a group or has one. It then costs neither frames nor turns.
+    /// False while no node asks for a Raft group or has one. An inactive group sends no frames and needs no turns.
     pub fn is_active(&self, now: Now) -> bool {
         self.setup.is_wanted || self.exists(now) || self.is_wanted_by_others(now)
     }
@@ -63,35 +64,37 @@ impl<M: Machine, T> Group<M, T> {
         self.journal.is_used
     }
 
-    /// True while this node goes on without the other one of two, which may do the same.
+    /// True while this node continues without its peer in a two-node cluster. The peer may do the same.
     pub fn is_alone(&self) -> bool {
         self.lineage.founding.is_some_and(|founding| founding.without.is_some())
     }
 
-    /// True until [`Machine::salvage`] of an earlier state is applied.
+    /// True until the proposals that [`Machine::salvage`] has saved from an earlier state are applied.
     pub fn is_salvaging(&self) -> bool {
         self.proposals.is_salvaging()
     }
 
     /// True if most nodes say that they have no replica, and none says otherwise.
-    pub fn is_unfounded(&self, now: Now) -> bool {
-        !self.exists(now) && self.may_found && self.peers.statuses(now.at).count() >= self.unheard(now).len()
+    pub fn is_known_not_to_exist(&self, now: Now) -> bool {
+        !self.exists(now)
+            && self.may_found
+            && self.peers.recent_statuses(now.at).count() >= self.silent_nodes(now).len()
     }
 
     /// True once this node has applied everything that was committed before its start.
-    pub fn has_begun(&self) -> bool {
+    pub fn has_caught_up_since_start(&self) -> bool {
         self.proposals.has_begun()
     }
 
-    /// True if the group has too few voters and this node is none.
-    pub fn awaits_vote(&self) -> bool {
+    /// True if the group has too few voters, and this node is not a voter yet.
+    pub fn awaits_promotion(&self) -> bool {
         let voters = self.engine.as_ref().map(|engine| &engine.log().replicas.voters);
         voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
     }
 
     /// True if the settings of another running node ask for a group.
     pub fn is_wanted_by_others(&self, now: Now) -> bool {
-        self.peers.statuses(now.at).any(|status| status.is_wanted)
+        self.peers.recent_statuses(now.at).any(|status| status.is_wanted)
     }
 
     /// True if all members are heard, and none asks for a group.
@@ -100,12 +103,12 @@ impl<M: Machine, T> Group<M, T> {
         !self.setup.is_wanted && self.peers.members().all(declines)
     }
 
-    /// True while a snapshot comes.
-    pub fn is_receiving(&self) -> bool {
+    /// True while a snapshot is being received.
+    pub fn is_receiving_snapshot(&self) -> bool {
         self.incoming.is_some()
     }
 
-    /// True while a snapshot comes, or committed entries wait to be applied.
+    /// True while a snapshot is being received, or committed entries wait to be applied.
     pub fn is_applying(&self) -> bool {
         self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work())
     }
@@ -114,8 +117,8 @@ impl<M: Machine, T> Group<M, T> {
         self.engine.as_ref().map_or(0, |engine| engine.applied)
     }
 
-    /// The entry of which only a part is applied.
-    pub fn unfinished(&self) -> Option<u64> {
+    /// The index of the entry that is only partly applied, if there is one.
+    pub fn partly_applied_index(&self) -> Option<u64> {
         self.progress.is_some().then(|| self.applied() + 1)
     }
 
@@ -124,35 +127,35 @@ impl<M: Machine, T> Group<M, T> {
         (!self.is_superseded(now)).then(|| leader.node())
     }
 
-    /// True if other nodes have a leader that this one cannot follow.
-    pub fn is_left_out(&self, now: Now) -> bool {
+    /// True if other nodes have a leader that this node cannot follow.
+    pub fn cannot_follow_leader(&self, now: Now) -> bool {
         let is_following = self.leader(now).is_some() && !self.journal.is_stuck(now.at);
         !is_following
-            && self.peers.statuses(now.at).any(|status| status.has_leader)
-            && self.lesser_rival(now).is_none()
+            && self.peers.recent_statuses(now.at).any(|status| status.has_leader)
+            && self.less_used_rival(now).is_none()
     }
 
-    /// The marks of the other running nodes.
-    pub fn marks_of_others(&self) -> impl Iterator<Item = Marks> {
+    /// The progress indices that the other running nodes have reported.
+    pub fn marks_of_others(&self) -> impl Iterator<Item = EffectMarks> {
         let own = self.id();
         self.peers
-            .of_running()
-            .map(move |status| if status.group < own { Marks::default() } else { status.marks })
+            .statuses_of_running()
+            .map(move |status| if status.group < own { EffectMarks::default() } else { status.marks })
     }
 
-    pub fn report(&self, now: Now) -> Report {
-        let bare = Report {
-            unheard: self.unheard(now),
+    pub fn report(&self, now: Now) -> GroupReport {
+        let bare = GroupReport {
+            unheard: self.silent_nodes(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().and_then(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot,
             is_alone: self.is_alone(),
             is_stuck: self.is_stuck(now),
             journal_bytes: self.capacity.journal_bytes,
-            is_held_back: self.is_held_back(now),
+            is_held_back: self.is_founding_blocked(now),
             shortage: self.shortage(now),
-            slow_disk: self.slow_disk(now),
-            ..Report::default()
+            slow_disk: self.detect_slow_disk(now),
+            ..GroupReport::default()
         };
         let Some(engine) = self.engine.as_ref().filter(|_| !self.is_superseded(now)) else { return bare };
         let (replicas, leader) = (&engine.log().replicas, self.leader(now));
@@ -161,10 +164,11 @@ impl<M: Machine, T> Group<M, T> {
             (replicas.voters.contains(&self.replica), Role::Voter),
             (replicas.learners.contains(&self.replica), Role::Learner),
         ];
-        let led = self.peers.statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
+        let led =
+            self.peers.recent_statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
         let copy = |id: &ReplicaId| {
             if *id == self.replica {
-                return (!bare.is_stuck).then(|| (id.node(), engine.last().1));
+                return (!bare.is_stuck).then(|| (id.node(), engine.last_entry_id().1));
             }
             let status = self.peers.status(id.node(), now.at)?;
             let works = status.replica == *id && status.group == Some(engine.group) && !status.is_stuck;
@@ -175,7 +179,7 @@ impl<M: Machine, T> Group<M, T> {
             all.filter(|node| own.is_some() && self.rack_of(*node) == own).collect()
         };
         let is_vital = |rack: &Vec<NodeKey>| rack.len() > 1 && 2 * rack.len() >= replicas.voters.len();
-        Report {
+        GroupReport {
             vital_rack: replicas
                 .voters
                 .iter()

@@ -5,9 +5,10 @@ use super::Group;
 use crate::frame::Status;
 use crate::{Capacity, Machine, Now, Shortage};
 
-/// Bytes that stay free while a checkpoint is written.
+/// Disk space in bytes that stays free while a checkpoint is written.
 const SLACK_BYTES: u64 = 2 << 20;
-/// Blobs are too many if they take this part of the disk, and no more than so many reserves are free. Freeing them takes a checkpoint.
+/// Blobs are too many above 1/`BLOBS_SHARE` of the disk, if less than `EARLY_RESERVES` reserves are free. Freeing them takes
+/// a checkpoint.
 const BLOBS_SHARE: u64 = 10;
 const EARLY_RESERVES: u64 = 3;
 
@@ -16,13 +17,14 @@ impl<M: Machine, T> Group<M, T> {
         self.capacity = capacity;
     }
 
-    /// Every node holds the whole state, so the memory of any node counts. A disk of another node counts if the quorum needs it.
+    /// The current shortage, if any. Every node holds the whole state, so any node's memory counts; a peer's disk counts
+    /// only if the quorum needs it.
     pub fn shortage(&self, now: Now) -> Option<Shortage> {
         let own = self.setup.node;
         if self.lacks_disk() {
             return Some(Shortage::Disk(own));
         }
-        let other = self.peers.statuses(now.at).find(|status| status.lacks_memory);
+        let other = self.peers.recent_statuses(now.at).find(|status| status.lacks_memory);
         if let Some(node) = self.lacks_memory().then_some(own).or(other.map(|status| status.replica.node())) {
             return Some(Shortage::Memory(node));
         }
@@ -38,13 +40,15 @@ impl<M: Machine, T> Group<M, T> {
     pub fn is_exhausted(&self, now: Now) -> bool {
         let is_exhausted =
             |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
-        self.shortage(now).is_some() && (!self.has_reserve() || self.peers.statuses(now.at).any(is_exhausted))
+        self.shortage(now).is_some()
+            && (!self.has_reserve() || self.peers.recent_statuses(now.at).any(is_exhausted))
     }
 
-    /// The resource that the backlogs of the machine are about to use up on some node. Other programs and clients do not cause this.
-    pub fn excess(&self, now: Now) -> Option<Shortage> {
+    /// The resource that the state machine's backlogs are about to use up on some node. Other programs and clients do not
+    /// cause this.
+    pub fn backlog_shortage(&self, now: Now) -> Option<Shortage> {
         let find = |own: bool, of_other: fn(&Status) -> bool| {
-            let other = || self.peers.statuses(now.at).find(|status| of_other(status));
+            let other = || self.peers.recent_statuses(now.at).find(|status| of_other(status));
             own.then_some(self.setup.node).or_else(|| other().map(|status| status.replica.node()))
         };
         let disk = || find(self.has_too_many_blobs(), |status| status.has_too_many_blobs).map(Shortage::Disk);
@@ -53,8 +57,8 @@ impl<M: Machine, T> Group<M, T> {
 
     /// The least [`Capacity::memory_free`] of all running nodes, without their reserves.
     pub fn memory_free(&self, now: Now) -> u64 {
-        let others = self.peers.statuses(now.at).filter_map(|status| status.memory_free);
-        others.fold(self.capacity.memory_for_heavy(), u64::min)
+        let others = self.peers.recent_statuses(now.at).filter_map(|status| status.memory_free);
+        others.fold(self.capacity.memory_above_reserve(), u64::min)
     }
 
     pub(super) fn has_reserve(&self) -> bool {
@@ -63,7 +67,7 @@ impl<M: Machine, T> Group<M, T> {
             && (memory_free > 0 || !self.lacks_memory())
     }
 
-    /// Only a checkpoint can tell, as many queues may share a blob.
+    /// True if blobs take too much of the disk. Only a checkpoint can measure that, as many queues may share a blob.
     pub(super) fn has_too_many_blobs(&self) -> bool {
         self.checkpoints.measured_bytes > Some(self.capacity.disk_size / BLOBS_SHARE)
             && self.may_have_too_many_blobs()
@@ -75,7 +79,7 @@ impl<M: Machine, T> Group<M, T> {
             && self.live_bytes_max() > disk_size / BLOBS_SHARE
     }
 
-    /// The journal has no more bytes of blobs that are needed.
+    /// An upper bound for the size of the blobs in the journal that are still needed.
     pub(super) fn live_bytes_max(&self) -> u64 {
         self.machine.size().blobs.min(self.checkpoints.live_bytes_max(self.journal.end))
     }
@@ -94,12 +98,12 @@ impl<M: Machine, T> Group<M, T> {
         self.capacity.disk_free >= SLACK_BYTES + self.checkpoint_bytes()
     }
 
-    /// True if a snapshot fits after so many bytes have been `freed`.
+    /// True if a snapshot of `bytes` fits on the disk after `freed` bytes have been freed.
     pub(super) fn snapshot_fits(&self, bytes: u64, freed: u64) -> bool {
         self.capacity.disk_free.saturating_add(freed) >= bytes.saturating_add(SLACK_BYTES)
     }
 
-    /// The driver writes two copies.
+    /// The disk space for a checkpoint. The driver writes two copies of the image.
     fn checkpoint_bytes(&self) -> u64 {
         2 * self.machine.size().image
     }

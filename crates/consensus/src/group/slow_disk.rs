@@ -1,15 +1,16 @@
-//! A disk that is much slower than those of a quorum. A leader applies only the entries on its own disk, and appends only a few more.
-//! So it would slow the clients of all nodes, and hands over instead.
+//! Detects a disk that is much slower than those of a quorum. A leader applies only the entries on its own disk, and appends
+//! only a few more. So a slow leader would slow the clients of all nodes, and transfers its leadership instead.
 
 use super::Group;
 use crate::id::ReplicaId;
 use crate::{Machine, Now};
 
-/// Each of the last syncs has taken at least so many milliseconds, and so many times as long as any of the others.
+/// A disk is slow if each recent sync took at least `SLOW_MS`, and `SLOW_FACTOR` times as long as those of a quorum of other
+/// nodes.
 const SLOW_MS: u64 = 250;
 const SLOW_FACTOR: u64 = 4;
 
-/// The milliseconds of a sync on this node, and on a quorum of the others.
+/// The duration of a disk sync in milliseconds on this node, and on a quorum of the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowDisk {
     pub own_ms: u64,
@@ -18,12 +19,12 @@ pub struct SlowDisk {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn slow_disk(&self, now: Now) -> Option<SlowDisk> {
+    pub(super) fn detect_slow_disk(&self, now: Now) -> Option<SlowDisk> {
         let (own_ms, _) = self.journal.sync_times(now.at).filter(|(shortest, _)| *shortest >= SLOW_MS)?;
         let voters = &self.engine.as_ref()?.log().replicas.voters;
         let working = self
             .peers
-            .statuses(now.at)
+            .recent_statuses(now.at)
             .filter(|it| voters.contains(&it.replica) && !it.is_stuck && !it.is_stopping);
         let mut times: Vec<_> =
             working.filter_map(|status| Some((status.sync_ms?, status.replica))).collect();

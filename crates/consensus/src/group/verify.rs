@@ -1,29 +1,30 @@
-//! Loads all blobs of an image, which repairs the damaged ones. A snapshot would otherwise replace the last intact copy of such a blob.
+//! Loads all blobs of an image, which repairs damaged blobs. A snapshot would otherwise replace the last intact copy of such
+//! a blob.
 
 use std::collections::VecDeque;
 
 use super::Group;
-use crate::budget::Budget;
-use crate::{Blob, Image, Live, Machine, NodeKey};
+use crate::budget::SendBudget;
+use crate::{Blob, Image, LiveBlobSet, Machine, NodeKey};
 
 const LOAD_BYTES: u64 = 1 << 20;
-/// Nothing is sent or written meanwhile, so the disk is read at this multiple of [`crate::Setup::move_rate`].
+/// Verification reads the disk at this multiple of [`crate::Setup::move_rate`], because it sends and writes nothing.
 const RATE_FACTOR: u64 = 4;
-/// Addresses that are remembered, at most. Many queues may have the same blob.
+/// Maximum number of blob addresses that are remembered as verified. Many queues may have the same blob.
 const SEEN_MAX: u64 = 1 << 18;
 
-pub(super) struct Verification<I> {
+pub(super) struct BlobVerification<I> {
     image: I,
-    /// Of the last piece.
+    /// The blobs of the last image piece that are not loaded yet.
     blobs: VecDeque<Blob>,
-    /// A direct-mapped cache.
+    /// A direct-mapped cache of the blob addresses that were already seen.
     seen: Vec<u64>,
     pub ticket: Option<u64>,
 }
 
-impl<I> Verification<I> {
-    pub fn new(image: I, image_bytes: u64) -> Verification<I> {
-        Verification {
+impl<I> BlobVerification<I> {
+    pub fn new(image: I, image_bytes: u64) -> BlobVerification<I> {
+        BlobVerification {
             image,
             blobs: VecDeque::new(),
             seen: vec![0; image_bytes.clamp(1, SEEN_MAX) as usize],
@@ -33,19 +34,19 @@ impl<I> Verification<I> {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// Makes one step. Returns true when all blobs have been loaded.
-    pub(super) fn verify(
+    /// Does one step of verifying the blobs of an image. Returns true when all blobs have been loaded.
+    pub(super) fn verify_image_blobs(
         &mut self,
-        Verification { image, blobs, seen, ticket }: &mut Verification<M::Image>,
+        BlobVerification { image, blobs, seen, ticket }: &mut BlobVerification<M::Image>,
         receiver: NodeKey,
-        budget: &mut Budget,
+        budget: &mut SendBudget,
     ) -> bool {
         ticket.take_if(|ticket| self.loads.done.remove(ticket).is_some());
         if ticket.is_some() || !budget.has_credit() {
             return false;
         }
         if blobs.is_empty() {
-            let (mut live, slots) = (Live::listing(), seen.len());
+            let (mut live, slots) = (LiveBlobSet::in_list_mode(), seen.len());
             if image.next_piece(&mut live).is_none() {
                 return true;
             }

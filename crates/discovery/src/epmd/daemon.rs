@@ -1,7 +1,7 @@
 //! A small epmd server for hosts without one. A name stays registered as long as its connection is open.
 //!
-//! Only nodes of the same host may register, and no request can stop the server. It ends with its node; then another node of
-//! the host starts one.
+//! Only nodes of the same host may register, and no request can stop the server. The server ends with its node; then another
+//! node of the host starts a new server.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,26 +18,26 @@ use tokio::time::timeout;
 
 use super::{ALIVE2, ALIVE2_ANSWER, ALIVE2_LONG_ANSWER, NAMES, PORT_PLEASE2, PORT2};
 
-/// Most simultaneous connections.
+/// Maximum number of simultaneous connections.
 const CONNECTIONS_MAX: usize = 512;
-/// Longest request, in bytes. A name has at most 255.
+/// Maximum size of a request, in bytes. A node name has at most 255 bytes.
 const REQUEST_BYTES_MAX: usize = 1024;
 /// Time limit for receiving a request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// A registered node: the fields of its ALIVE2_REQ.
-struct Entry {
+struct RegisteredNode {
     port: u16,
     /// Node type, protocol, highest and lowest version.
     kind: [u8; 6],
     extra: Vec<u8>,
-    /// Number of the registration.
+    /// The serial number of this registration.
     serial: u64,
 }
 
 #[derive(Default)]
 struct Registry {
-    entries: BTreeMap<Vec<u8>, Entry>,
+    entries: BTreeMap<Vec<u8>, RegisteredNode>,
     /// Number of the last registration.
     serial: u64,
 }
@@ -89,7 +89,7 @@ async fn serve(
     let request = request.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     match request[0] {
         PORT_PLEASE2 => {
-            let answer = answer_port(&registry.borrow(), &request[1..]);
+            let answer = encode_port_response(&registry.borrow(), &request[1..]);
             stream.write_all(&answer).await
         }
         NAMES => {
@@ -101,9 +101,9 @@ async fn serve(
             stream.write_all(&answer).await
         }
         ALIVE2 if from.ip().to_canonical().is_loopback() => {
-            let (name, entry) = read_alive(&request[1..]).ok_or_else(malformed)?;
+            let (name, entry) = parse_alive_request(&request[1..]).ok_or_else(malformed)?;
             let long = u16::from_be_bytes([entry.kind[2], entry.kind[3]]) >= 6;
-            let serial = add(&mut registry.borrow_mut(), name.clone(), entry);
+            let serial = register_name(&mut registry.borrow_mut(), name.clone(), entry);
             let result = u8::from(serial.is_none());
             let creation = serial.unwrap_or_default() as u32;
             let answer = if long {
@@ -128,8 +128,8 @@ async fn serve(
     }
 }
 
-/// Registers a name. Returns the number of the registration, or `None` if the name is taken.
-fn add(registry: &mut Registry, name: Vec<u8>, mut entry: Entry) -> Option<u64> {
+/// Registers a name. Returns the serial number of the registration, or `None` if the name is taken.
+fn register_name(registry: &mut Registry, name: Vec<u8>, mut entry: RegisteredNode) -> Option<u64> {
     if registry.entries.contains_key(&name) {
         return None;
     }
@@ -139,7 +139,7 @@ fn add(registry: &mut Registry, name: Vec<u8>, mut entry: Entry) -> Option<u64> 
     Some(registry.serial)
 }
 
-fn answer_port(registry: &Registry, name: &[u8]) -> Vec<u8> {
+fn encode_port_response(registry: &Registry, name: &[u8]) -> Vec<u8> {
     let Some(entry) = registry.entries.get(name) else { return vec![PORT2, 1] };
     let length = |bytes: &[u8]| (bytes.len() as u16).to_be_bytes();
     [
@@ -155,17 +155,18 @@ fn answer_port(registry: &Registry, name: &[u8]) -> Vec<u8> {
 }
 
 /// Parses an ALIVE2_REQ without its first byte.
-fn read_alive(bytes: &[u8]) -> Option<(Vec<u8>, Entry)> {
+fn parse_alive_request(bytes: &[u8]) -> Option<(Vec<u8>, RegisteredNode)> {
     let (port, bytes) = bytes.split_first_chunk::<2>()?;
     let (kind, bytes) = bytes.split_first_chunk::<6>()?;
-    let (name, bytes) = counted(bytes)?;
-    let (extra, _) = counted(bytes)?;
+    let (name, bytes) = split_length_prefixed(bytes)?;
+    let (extra, _) = split_length_prefixed(bytes)?;
     let is_name = (1..=255).contains(&name.len()) && name.iter().all(|b| b.is_ascii_graphic());
-    let entry = Entry { port: u16::from_be_bytes(*port), kind: *kind, extra: extra.to_vec(), serial: 0 };
+    let entry =
+        RegisteredNode { port: u16::from_be_bytes(*port), kind: *kind, extra: extra.to_vec(), serial: 0 };
     is_name.then(|| (name.to_vec(), entry))
 }
 
-fn counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<2>()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }

@@ -44,7 +44,7 @@ pub enum RegisterError {
 pub async fn lookup(host: IpAddr, epmd: u16, name: &str) -> io::Result<Option<u16>> {
     let query = async {
         let mut stream = TcpStream::connect((host, epmd)).await?;
-        stream.write_all(&request(PORT_PLEASE2, &[name.as_bytes()])?).await?;
+        stream.write_all(&encode_request(PORT_PLEASE2, &[name.as_bytes()])?).await?;
         let mut head = [0; 2];
         stream.read_exact(&mut head).await?;
         match head {
@@ -76,9 +76,9 @@ impl Registration {
     }
 
     /// Registers the name again whenever epmd has stopped. Never returns.
-    pub async fn keep(mut self) {
+    pub async fn keep_registered(mut self) {
         loop {
-            // epmd sends nothing more, so a read returns only when it stops.
+            // epmd sends nothing after the registration, so a read returns only when epmd stops.
             let mut byte = [0];
             while matches!(self.stream.read(&mut byte).await, Ok(count) if count > 0) {}
             tracing::warn!(port = self.epmd, "epmd has stopped; this node registers again");
@@ -118,7 +118,7 @@ async fn register_or_start_epmd(
                 Ok(()) => {
                     tracing::info!(port = epmd, "no epmd runs on this host: this node stands in for it")
                 }
-                // Another node has started one meanwhile.
+                // Another node has started an epmd server meanwhile.
                 Err(e) if e.kind() == io::ErrorKind::AddrInUse => {}
                 Err(e) => return Err(RegisterError::NoEpmd(e)),
             }
@@ -134,7 +134,7 @@ async fn register(name: &str, port: u16, epmd: u16, ipv6: bool) -> Result<TcpStr
         let mut stream = TcpStream::connect((host, epmd)).await?;
         let length = u16::try_from(name.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
         let parts = [&port.to_be_bytes()[..], &NODE, &length.to_be_bytes(), name.as_bytes(), &[0, 0]];
-        stream.write_all(&request(ALIVE2, &parts)?).await?;
+        stream.write_all(&encode_request(ALIVE2, &parts)?).await?;
         let mut head = [0; 2];
         stream.read_exact(&mut head).await?;
         let creation_bytes = match head[0] {
@@ -153,7 +153,7 @@ async fn register(name: &str, port: u16, epmd: u16, ipv6: bool) -> Result<TcpStr
     }
 }
 
-fn request(kind: u8, parts: &[&[u8]]) -> io::Result<Vec<u8>> {
+fn encode_request(kind: u8, parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     let body = parts.concat();
     let length = u16::try_from(body.len() + 1).map_err(|_| io::ErrorKind::InvalidInput)?;
     Ok([&length.to_be_bytes()[..], &[kind], &body].concat())

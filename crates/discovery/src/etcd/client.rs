@@ -11,11 +11,11 @@ use net::tls::outbound::OutboundTls;
 use prost::Message;
 use serde_json::Value;
 
-use super::messages::{Empty, Login, Range, Token};
+use super::messages::{Empty, Login, RangeRequest, Token};
 
 /// Default port of etcd.
 const PORT: u16 = 2379;
-/// Time limit for a request to one server, with the connection. The next server is asked after it.
+/// Time limit for a request to one server, including the connect. After this time the next server is tried.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Client for the etcd servers of the settings.
@@ -25,7 +25,7 @@ pub(super) struct Client {
     current: Cell<usize>,
     login: Option<(String, Secret)>,
     ssl: ClientTls,
-    /// Token of the login with API v3.
+    /// The authentication token for API v3.
     token: RefCell<Option<String>>,
 }
 
@@ -51,8 +51,9 @@ impl Client {
         let version = response.as_ref().ok().and_then(|(_, answer)| answer["etcdserver"].as_str());
         let Some(version) = version else {
             // Some servers offer only gRPC on this port.
-            let request = Range { key: b"version".to_vec(), range_end: Vec::new() };
-            let answer = self.v3_of_any::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
+            let request = RangeRequest { key: b"version".to_vec(), range_end: Vec::new() };
+            let answer =
+                self.request_v3_with_failover::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
             return match (answer, response) {
                 (Ok(_) | Err(Failure::Refused(..)), _) => Ok(true),
                 (Err(_), Err(why)) => Err(why),
@@ -63,8 +64,8 @@ impl Client {
         Ok((numbers.next(), numbers.next()) >= (Some(3), Some(4)))
     }
 
-    /// Sends a request with API v2, and returns the status and the JSON document. Each request contains name and password.
-    pub async fn v2(
+    /// Sends a request with API v2, and returns the status and the JSON document. Each request carries the credentials.
+    pub async fn request_v2(
         &self,
         method: Method,
         path: &str,
@@ -74,7 +75,7 @@ impl Client {
     }
 
     /// Sends a request with API v3. `limit` is the time for all servers together.
-    pub async fn v3<A: Message + Default>(
+    pub async fn request_v3<A: Message + Default>(
         &self,
         method: &str,
         request: &impl Message,
@@ -85,9 +86,9 @@ impl Client {
             if self.login.is_some() && self.token.borrow().is_none() {
                 self.log_in().await?;
             }
-            match self.v3_of_any(method, request, limit).await {
+            match self.request_v3_with_failover(method, request, limit).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::Refused(code, words)) if attempt == 0 && is_stale(code, &words) => {
+                Err(Failure::Refused(code, words)) if attempt == 0 && needs_new_login(code, &words) => {
                     if self.token.borrow_mut().take().is_none() {
                         return Err(words);
                     }
@@ -102,12 +103,12 @@ impl Client {
     async fn log_in(&self) -> Result<(), String> {
         let Some((name, password)) = &self.login else { return Ok(()) };
         let request = Login { name: name.clone(), password: password.reveal().to_owned() };
-        match self.v3_of_any("etcdserverpb.Auth/Authenticate", &request, ANSWER_LIMIT).await {
+        match self.request_v3_with_failover("etcdserverpb.Auth/Authenticate", &request, ANSWER_LIMIT).await {
             Ok(Token { token }) => {
                 *self.token.borrow_mut() = Some(token);
                 Ok(())
             }
-            // The operator may set the login here before it is enabled in etcd.
+            // The operator may configure the credentials before authentication is enabled in etcd.
             Err(Failure::Refused(_, words)) if words.contains("authentication is not enabled") => Ok(()),
             Err(Failure::Refused(_, words) | Failure::Unreached(words)) => {
                 Err(format!("the login as {name} failed: {words}"))
@@ -117,7 +118,7 @@ impl Client {
     }
 
     /// Sends the request to one server after the other until one accepts or refuses it.
-    async fn v3_of_any<A: Message + Default>(
+    async fn request_v3_with_failover<A: Message + Default>(
         &self,
         method: &str,
         request: &impl Message,
@@ -126,11 +127,11 @@ impl Client {
         let token = self.token.borrow().clone();
         let token = token.as_deref().map(|token| ("token", token));
         let mut refusal = None;
-        let answer = self.first(async |server| {
+        let answer = self.try_each_server(async |server| {
             let channel = Channel::new(Endpoint::new(server, PORT, || OutboundTls::strict(&self.ssl))?);
             match channel.call(method, token.as_slice(), &request.encode_to_vec(), limit).await {
                 Err(failure @ (Failure::Unreached(_) | Failure::TimedOut)) => Err(failure.to_string()),
-                Err(Failure::Refused(code, words)) if is_of_this_server(code, &words) => Err(words),
+                Err(Failure::Refused(code, words)) if is_server_specific_error(code, &words) => Err(words),
                 Err(refused) => {
                     refusal = Some(refused);
                     Ok(None)
@@ -146,7 +147,10 @@ impl Client {
     }
 
     /// Calls `send` for one server after the other until it succeeds, starting with the server that answered last.
-    async fn first<A>(&self, mut send: impl AsyncFnMut(&str) -> Result<A, String>) -> Result<A, String> {
+    async fn try_each_server<A>(
+        &self,
+        mut send: impl AsyncFnMut(&str) -> Result<A, String>,
+    ) -> Result<A, String> {
         let mut failures = Vec::new();
         for offset in 0..self.servers.len() {
             let number = (self.current.get() + offset) % self.servers.len();
@@ -163,10 +167,10 @@ impl Client {
     }
 
     async fn send(&self, method: Method, path: &str, body: Body<'_>) -> Result<(StatusCode, Value), String> {
-        self.first(async |server| {
+        self.try_each_server(async |server| {
             let (status, answer) = self.send_to(server, &method, path, &body).await?;
             let words = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or_default();
-            // A server without a connection to the others answers like this.
+            // An etcd server that is cut off from its cluster, or is a learner, answers with these errors.
             if status.is_server_error() || words.contains("learner") {
                 return Err(format!("{} {words}", status.as_u16()));
             }
@@ -189,7 +193,7 @@ impl Client {
             Body::None => {}
             Body::Form(fields) => {
                 let text: Vec<String> =
-                    fields.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect();
+                    fields.iter().map(|(name, value)| format!("{name}={}", form_escape(value))).collect();
                 let kind = "application/x-www-form-urlencoded";
                 request = request.header("content-type", kind).body(text.join("&"));
             }
@@ -204,23 +208,23 @@ impl Client {
     }
 }
 
-/// True if a new login helps: the token has expired, a change of permissions has made signed tokens invalid, or logins were
-/// just enabled in etcd.
-fn is_stale(code: u32, words: &str) -> bool {
+/// Returns whether a new login would help: the token has expired, a permission change has invalidated signed tokens, or
+/// authentication was just enabled in etcd.
+fn needs_new_login(code: u32, words: &str) -> bool {
     const UNAUTHENTICATED: u32 = 16;
     let all = ["invalid auth token", "revision of auth store is old", "user name is empty"];
     code == UNAUTHENTICATED || all.iter().any(|it| words.contains(it))
 }
 
-/// True if another server may accept the request: this one has no leader, is stopping or is a learner. The code for learners
-/// differs between versions.
-fn is_of_this_server(code: u32, words: &str) -> bool {
+/// Returns whether another server may accept the request, because the current server has no leader, is stopping or is a
+/// learner. The error code for learners differs between etcd versions.
+fn is_server_specific_error(code: u32, words: &str) -> bool {
     const UNAVAILABLE: u32 = 14;
     code == UNAVAILABLE || words.contains("learner")
 }
 
 /// Escapes a value for an HTML form.
-fn escaped(text: &str) -> String {
+fn form_escape(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     text.bytes()
         .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })

@@ -3,7 +3,7 @@
 use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Range {
+pub(super) struct RangeRequest {
     #[prost(bytes, tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes, tag = "2")]
@@ -25,7 +25,7 @@ pub(super) struct KeyValue {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Put {
+pub(super) struct PutRequest {
     #[prost(bytes, tag = "1")]
     pub key: Vec<u8>,
     #[prost(bytes, tag = "2")]
@@ -35,18 +35,18 @@ pub(super) struct Put {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Grant {
-    /// In seconds.
+pub(super) struct LeaseGrantRequest {
+    /// The requested time to live of the lease, in seconds.
     #[prost(int64, tag = "1")]
     pub ttl: i64,
 }
 
-/// Answer to a grant and to a renewal.
+/// The response to a lease grant or a lease renewal.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Lease {
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// In seconds; 0: the lease has ended.
+    /// The remaining time to live in seconds; 0 if the lease has expired.
     #[prost(int64, tag = "3")]
     pub ttl: i64,
 }

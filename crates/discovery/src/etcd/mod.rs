@@ -1,7 +1,7 @@
 //! `cluster.discovery = etcd`: each running node has a key in etcd, and finds the keys of the others there.
 //!
-//! A round is one critical section: lock, list, decide (and join), register, unlock. With API v3 the keys are those of EMQX 5
-//! (`PREFIX/CLUSTER/nodes/NODE`, with the name as the value, under a lease). With API v2 they are those of EMQ X 4 (the same
+//! A discovery round is one critical section: lock, list, decide (and join), register, unlock. API v3 uses the keys of EMQX
+//! 5 (`PREFIX/CLUSTER/nodes/NODE`, with the name as the value, under a lease). API v2 uses the keys of EMQ X 4 (the same
 //! path under `/v2/keys`, with a time to live). The key is deleted when the node stops or discovery is switched off.
 
 mod client;
@@ -17,7 +17,7 @@ use config::{ClientTls, EtcdVersion, Secret};
 
 use client::Client;
 
-/// Time after which the lock of a crashed node ends.
+/// Time after which the etcd lock of a crashed node expires.
 const LOCK_TTL: Duration = Duration::from_secs(30);
 /// Time to wait for the lock before the round fails.
 const LOCK_WAIT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 10 });
@@ -64,7 +64,7 @@ struct Keys {
 /// A lock that this node holds.
 enum Lock {
     V2,
-    /// The lock ends with this lease.
+    /// A lock of API v3, with the id of its lease. Revoking the lease releases the lock.
     V3(i64),
 }
 
@@ -93,7 +93,7 @@ impl Etcd {
         }
     }
 
-    pub fn query(&self) -> String {
+    pub fn describe_query(&self) -> String {
         let api = match (self.api, self.version) {
             (Some(Api::V3), _) | (None, EtcdVersion::V3) => " v3",
             (Some(Api::V2), _) | (None, EtcdVersion::V2) => " v2",
@@ -103,21 +103,21 @@ impl Etcd {
     }
 
     /// Takes the lock and lists the nodes. [`Etcd::finish_round`] releases the lock.
-    pub async fn ask(&mut self) -> Result<Vec<String>, String> {
+    pub async fn discover_nodes(&mut self) -> Result<Vec<String>, String> {
         self.remark.clear();
-        let api = self.api().await?;
+        let api = self.detect_api_version().await?;
         let lock = match api {
             Api::V2 => v2::lock(&self.client, &self.keys).await.map(|()| Lock::V2),
             Api::V3 => v3::lock(&self.client, &self.keys).await.map(Lock::V3),
         };
         self.lock = Some(lock.map_err(|why| format!("the lock {}/lock was not had: {why}", self.keys.base))?);
         match api {
-            Api::V2 => v2::nodes(&self.client, &self.keys).await,
-            Api::V3 => v3::nodes(&self.client, &self.keys).await,
+            Api::V2 => v2::list_nodes(&self.client, &self.keys).await,
+            Api::V3 => v3::list_nodes(&self.client, &self.keys).await,
         }
     }
 
-    async fn api(&mut self) -> Result<Api, String> {
+    async fn detect_api_version(&mut self) -> Result<Api, String> {
         let api = match (self.api, self.version) {
             (Some(api), _) => api,
             (None, EtcdVersion::V2) => Api::V2,
@@ -170,7 +170,7 @@ impl Etcd {
     }
 
     /// Deletes the key of this node, so that other nodes do not find it.
-    pub async fn withdraw(&mut self) {
+    pub async fn deregister(&mut self) {
         self.unlock().await;
         let Some(registration) = self.registration.take() else { return };
         registration.renewal.abort();
@@ -230,7 +230,7 @@ async fn register(client: &Rc<Client>, keys: &Keys, api: Api, ttl_secs: u64) -> 
     Ok(Registration { api, renewal, lease })
 }
 
-/// Creates or renews the registration. It replaces a lease that has ended, and a key that was deleted before its lease.
+/// Creates or renews the registration. It replaces an expired lease, and restores a key that was deleted early.
 async fn renew(
     client: &Client,
     keys: &Keys,
@@ -243,10 +243,10 @@ async fn renew(
     }
     let valid = match lease.get() {
         Some(current) if v3::keep_alive(client, current).await? => current,
-        _ => v3::grant(client, ttl_secs).await?,
+        _ => v3::grant_lease(client, ttl_secs).await?,
     };
     v3::put(client, &keys.node(), &keys.node, valid).await?;
-    // Remember the lease only now: without a key it need not be kept alive.
+    // Store the lease only after the key is written: a lease without a key need not be kept alive.
     lease.set(Some(valid));
     Ok(())
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use serde_json::json;
 
-use super::messages::{Lease, Lock, Put, Token};
+use super::messages::{Lease, Lock, PutRequest, Token};
 use super::*;
 
 /// An answer, or the code and text of a refusal.
@@ -166,7 +166,7 @@ async fn serve_with_logins(fake: &Arc<Mutex<Fake>>) -> String {
             }
             (_, Some(refusal)) => Err(refusal),
             ("etcdserverpb.KV/Put", None) => {
-                fake.keys.insert(Put::decode(&*request).expect("a key").key);
+                fake.keys.insert(PutRequest::decode(&*request).expect("a key").key);
                 Ok(Vec::new())
             }
             _ => Ok(Lease { id: 7, ttl: 60 }.encode_to_vec()),
@@ -214,12 +214,12 @@ async fn another_server_is_tried_if_one_is_stopping_learning_or_without_a_leader
     ] {
         let bad = serve_v3(move |_, _, _| std::future::ready(Err(refusal))).await;
         let client = Client::new(vec![bad.clone(), good.clone()], None, ClientTls::default());
-        assert_eq!(v3::grant(&client, 60).await, Ok(7), "{refusal:?}");
+        assert_eq!(v3::grant_lease(&client, 60).await, Ok(7), "{refusal:?}");
         let alone = Client::new(vec![bad], None, ClientTls::default());
-        assert!(v3::grant(&alone, 60).await.is_err_and(|why| why.contains(refusal.1)));
+        assert!(v3::grant_lease(&alone, 60).await.is_err_and(|why| why.contains(refusal.1)));
     }
     // All servers would refuse this, so the second one is not tried.
     let denied = serve_v3(|_, _, _| std::future::ready(Err((7, "etcdserver: permission denied")))).await;
     let client = Client::new(vec![denied, good], None, ClientTls::default());
-    assert_eq!(v3::grant(&client, 60).await, Err("etcdserver: permission denied".to_owned()));
+    assert_eq!(v3::grant_lease(&client, 60).await, Err("etcdserver: permission denied".to_owned()));
 }

@@ -1,4 +1,4 @@
-//! The requests with API v2, like those of EMQ X 4.
+//! The etcd requests of API v2, as EMQ X 4 sends them.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<(), String> {
     let own = [("ttl", ttl.as_str()), ("prevValue", &keys.node), ("value", &keys.node)];
     let end = tokio::time::Instant::now() + LOCK_WAIT;
     loop {
-        let (status, answer) = client.v2(Method::PUT, &keys.lock(), Body::Form(&free)).await?;
+        let (status, answer) = client.request_v2(Method::PUT, &keys.lock(), Body::Form(&free)).await?;
         if status != StatusCode::PRECONDITION_FAILED {
-            return check(status, &answer);
+            return check_status(status, &answer);
         }
-        let (status, answer) = client.v2(Method::PUT, &keys.lock(), Body::Form(&own)).await?;
+        let (status, answer) = client.request_v2(Method::PUT, &keys.lock(), Body::Form(&own)).await?;
         if status.is_success() {
             return Ok(());
         }
@@ -36,18 +36,18 @@ pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<(), String> {
 
 pub(super) async fn unlock(client: &Client, keys: &Keys) -> Result<(), String> {
     let path = format!("{}?prevExist=true&prevValue={}", keys.lock(), keys.node);
-    check_deleted(client.v2(Method::DELETE, &path, Body::None).await?)
+    check_deleted(client.request_v2(Method::DELETE, &path, Body::None).await?)
 }
 
 /// Returns the names of the registered nodes: the last parts of the keys.
-pub(super) async fn nodes(client: &Client, keys: &Keys) -> Result<Vec<String>, String> {
+pub(super) async fn list_nodes(client: &Client, keys: &Keys) -> Result<Vec<String>, String> {
     let path = format!("{}?recursive=true", keys.nodes().trim_end_matches('/'));
-    let (status, answer) = client.v2(Method::GET, &path, Body::None).await?;
+    let (status, answer) = client.request_v2(Method::GET, &path, Body::None).await?;
     if status == StatusCode::NOT_FOUND {
         // No node has ever registered.
         return Ok(Vec::new());
     }
-    check(status, &answer)?;
+    check_status(status, &answer)?;
     let found = answer["node"]["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let name = |key: &Value| Some(key["key"].as_str()?.rsplit('/').next()?.to_owned());
     Ok(found.iter().filter_map(name).collect())
@@ -56,19 +56,19 @@ pub(super) async fn nodes(client: &Client, keys: &Keys) -> Result<Vec<String>, S
 /// Creates or renews the key of this node.
 pub(super) async fn register(client: &Client, keys: &Keys, ttl_secs: u64) -> Result<(), String> {
     let ttl = ttl_secs.to_string();
-    let (status, answer) = client.v2(Method::PUT, &keys.node(), Body::Form(&[("ttl", &ttl)])).await?;
-    check(status, &answer)
+    let (status, answer) = client.request_v2(Method::PUT, &keys.node(), Body::Form(&[("ttl", &ttl)])).await?;
+    check_status(status, &answer)
 }
 
 pub(super) async fn deregister(client: &Client, keys: &Keys) -> Result<(), String> {
-    check_deleted(client.v2(Method::DELETE, &keys.node(), Body::None).await?)
+    check_deleted(client.request_v2(Method::DELETE, &keys.node(), Body::None).await?)
 }
 
 fn check_deleted((status, answer): (StatusCode, Value)) -> Result<(), String> {
-    if status == StatusCode::NOT_FOUND { Ok(()) } else { check(status, &answer) }
+    if status == StatusCode::NOT_FOUND { Ok(()) } else { check_status(status, &answer) }
 }
 
-fn check(status: StatusCode, answer: &Value) -> Result<(), String> {
+fn check_status(status: StatusCode, answer: &Value) -> Result<(), String> {
     if status.is_success() {
         return Ok(());
     }

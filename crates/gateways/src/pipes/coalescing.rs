@@ -1,65 +1,66 @@
-//! Coalescing of wake-ups (ADR 0055). A message of a device wakes two threads, and its confirmation wakes the first again. So
-//! a gateway pauses between its turns at a much lower load than a shard does, and longer.
+//! Coalescing of wake-ups (ADR 0055). A message from a device wakes the gateway and a shard, and its acknowledgement wakes
+//! the gateway again. So a gateway pauses between its turns at a much lower load than a shard does, and for longer.
 
 use std::time::Duration;
 
 use mqtt::Now;
 
-/// Least time from the beginning of one turn to that of the next.
+/// Minimum time from the start of one turn of the gateway's loop to the start of the next.
 const INTERVAL: Duration = Duration::from_millis(1);
-/// Milliseconds for which sessions are counted. The count decides about the next period.
+/// The period in milliseconds over which active sessions are counted. The count decides whether the next period has pauses.
 const PERIOD_MS: u64 = 25;
-/// Different sessions in a period from which on a pause saves wake-ups.
+/// Minimum number of different active sessions in a period for a pause to save wake-ups.
 const SESSIONS_MIN: u32 = 25;
-/// A session with so many round trips in a period may be waiting for each answer. Pauses would allow it about 8.
+/// A session with this many round trips in a period may be waiting for each answer, and turns pauses off. They allow only
+/// about 8.
 const ROUND_TRIPS_MAX: u8 = 5;
 
 /// The round trips of one session in the last period in which it was active.
 #[derive(Clone, Copy, Default)]
-pub struct Activity {
+pub struct SessionActivity {
     period: u8,
     round_trips: u8,
     has_answer: bool,
 }
 
-/// Decides whether a gateway pauses.
+/// Decides whether a gateway pauses between its turns to save wake-ups.
 #[derive(Default)]
-pub struct Coalescing {
+pub struct WakeupCoalescer {
     period: u64,
     sessions: u32,
     has_waiting_client: bool,
     pauses: bool,
 }
 
-impl Coalescing {
-    /// Notes a request of a session.
-    pub fn request(&mut self, session: &mut Activity) {
-        self.count(session);
+impl WakeupCoalescer {
+    /// Records a request from a session to the broker.
+    pub fn record_request(&mut self, session: &mut SessionActivity) {
+        self.count_active_session(session);
         session.round_trips =
             session.round_trips.saturating_add(std::mem::take(&mut session.has_answer).into());
         self.has_waiting_client |= session.round_trips >= ROUND_TRIPS_MAX;
     }
 
-    /// Notes news for a session.
-    pub fn answer(&mut self, session: &mut Activity) {
-        self.count(session);
+    /// Records output from the broker for a session.
+    pub fn record_answer(&mut self, session: &mut SessionActivity) {
+        self.count_active_session(session);
         session.has_answer = true;
     }
 
-    fn count(&mut self, session: &mut Activity) {
+    fn count_active_session(&mut self, session: &mut SessionActivity) {
         if session.period != self.period as u8 {
             (session.period, session.round_trips) = (self.period as u8, 0);
             self.sessions += 1;
         }
     }
 
-    /// Ends a turn. Returns the least time from its beginning to the next turn.
+    /// Ends a turn. Returns the minimum time from its start to the next turn, if the gateway should pause.
     pub fn end_turn(&mut self, now: Now) -> Option<Duration> {
         let period = now.0 / PERIOD_MS;
         if period != self.period {
             let pauses =
                 period == self.period + 1 && self.sessions >= SESSIONS_MIN && !self.has_waiting_client;
-            *self = Coalescing { period, pauses, ..Coalescing::default() };
+            *self = WakeupCoalescer { period, pauses, ..WakeupCoalescer::default() };
         }
         (self.pauses && !self.has_waiting_client).then_some(INTERVAL)
     }
@@ -71,12 +72,12 @@ mod tests {
 
     /// Each millisecond, so many of the devices have a round trip.
     fn pauses(devices: usize, per_turn: usize) -> bool {
-        let (mut gateway, mut all) = (Coalescing::default(), vec![Activity::default(); devices]);
+        let (mut gateway, mut all) = (WakeupCoalescer::default(), vec![SessionActivity::default(); devices]);
         let (mut next, mut pause) = ((0..devices).cycle(), None);
         for now in 1_000..1_100 {
             for device in next.by_ref().take(per_turn) {
-                gateway.request(&mut all[device]);
-                gateway.answer(&mut all[device]);
+                gateway.record_request(&mut all[device]);
+                gateway.record_answer(&mut all[device]);
             }
             pause = gateway.end_turn(Now(now));
         }

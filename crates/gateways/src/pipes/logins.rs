@@ -1,25 +1,25 @@
-//! The limit on logins that wait for their verdict. A datagram costs its sender nothing, and each of these holds memory.
+//! Limits the memory of pending logins. A datagram costs its sender nothing, but each pending login holds memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
 use protocols::session::SessionId;
 
-/// A login counts as the bytes of its CONNECT, and these for its state.
+/// The overhead that is added to the CONNECT of each login when memory is counted.
 const LOGIN_BYTES: usize = 1 << 10;
 const BYTES_MAX: usize = 32 << 20;
-/// Many devices may be behind the address of one NAT.
+/// The limit for one IP address. It is high, because many devices may be behind one NAT.
 const ADDRESS_BYTES_MAX: usize = 8 << 20;
 
-/// The logins that wait.
+/// The memory used by pending logins, in total and for each IP address.
 #[derive(Default)]
-pub struct Logins {
+pub struct PendingLogins {
     sessions: HashMap<SessionId, (IpAddr, usize)>,
     address_bytes: HashMap<IpAddr, usize>,
     bytes: usize,
 }
 
-impl Logins {
+impl PendingLogins {
     pub fn has_capacity(&self, from: IpAddr) -> bool {
         self.bytes < BYTES_MAX && self.address_bytes.get(&from).is_none_or(|bytes| *bytes < ADDRESS_BYTES_MAX)
     }
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn one_address_leaves_capacity_for_the_others() {
         let (mut logins, [flood, other]) =
-            (Logins::default(), [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from));
+            (PendingLogins::default(), [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from));
         (0..4096).for_each(|number| logins.begin(SessionId(number), flood, 1024));
         assert!(!logins.has_capacity(flood) && logins.has_capacity(other));
         (0..5000).for_each(|number| logins.end(SessionId(number)));

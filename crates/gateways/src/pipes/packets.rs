@@ -1,4 +1,4 @@
-//! Logins and requests as packets of MQTT 5.0, and packets as events.
+//! Encodes logins and requests as MQTT 5.0 packets, and converts the broker's packets to events.
 
 use config::Zone;
 use mqtt::gateway::{Control, MOUNTPOINT};
@@ -6,11 +6,11 @@ use mqtt::packet::{Ack, Connect, Subscribe, SubscribeFilter, Unsubscribe};
 use mqtt::{Packet, Properties, Property, QoS, Reason, Version};
 use protocols::session::{Event, Login, Request};
 
-/// The longest text or binary field of MQTT. The encoder would cut a longer one.
+/// Maximum length of a text or binary field in MQTT. The encoder would truncate a longer field.
 const FIELD_BYTES_MAX: usize = u16::MAX as usize;
 
 /// Appends the CONNECT of a login, unless MQTT cannot carry one of its fields.
-pub fn connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Result<(), Reason> {
+pub fn encode_connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Result<(), Reason> {
     let Login { client_id, username, password, will, keep_alive, .. } = *login;
     let is_text = |text: &str| text.len() <= FIELD_BYTES_MAX && !text.contains('\0');
     if !is_text(client_id) {
@@ -47,7 +47,7 @@ pub fn connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Result<(), 
 }
 
 /// Appends the packet of a request.
-pub fn request(request: Request<'_>, out: &mut Vec<u8>) {
+pub fn encode_request(request: Request<'_>, out: &mut Vec<u8>) {
     match request {
         Request::Publish(publish) => publish.encode(Version::V5, out),
         Request::Ack { kind, packet_id } => {
@@ -59,10 +59,10 @@ pub fn request(request: Request<'_>, out: &mut Vec<u8>) {
                 Property::SubscriptionId(id).write(&mut list);
             }
             let filters = [SubscribeFilter { filter, options }];
-            Subscribe::encode_for(Version::V5, packet_id, Properties::trusted(&list), &filters, out);
+            Subscribe::encode_with_filters(Version::V5, packet_id, Properties::trusted(&list), &filters, out);
         }
         Request::Unsubscribe { packet_id, filter } => {
-            Unsubscribe::encode_for(Version::V5, packet_id, &[filter], out)
+            Unsubscribe::encode_with_filters(Version::V5, packet_id, &[filter], out)
         }
         Request::Ping => Packet::Pingreq.encode(Version::V5, out),
         Request::Authorize { packet_id, topic, access } => {
@@ -74,8 +74,8 @@ pub fn request(request: Request<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the meaning of a packet of the broker.
-pub fn event(packet: Packet<'_>) -> Event<'_> {
+/// Converts a packet from the broker to an event.
+pub fn to_event(packet: Packet<'_>) -> Event<'_> {
     match packet {
         Packet::Connack(connack) if connack.reason.is_error() => Event::Ended(connack.reason),
         Packet::Connack(connack) => Event::Connected {

@@ -1,66 +1,67 @@
 //! Chooses the stored registrations that this node restores before their devices send anything (ADR 0071).
 //!
-//! A registration belongs to its home node. While the gateway of that does not serve, one of the others stands in. A restoration
-//! never takes a session over: the device may have registered with a node that stores nothing.
+//! A registration belongs to its home node. While that node's gateway is not serving, another node restores the
+//! registration. A restoration never takes a session over: the device may have registered with a node that stores nothing.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node::control::message::RecordCommand;
-use node::registrations::Entry;
-use node::{Availability, Node, Phase};
+use node::registrations::RegistrationRecord;
+use node::{Availability, LifecyclePhase, Node};
 use platform::Clock;
 use protocols::lwm2m::Gateway;
-use protocols::lwm2m::store::{name_in, stable_hash};
+use protocols::lwm2m::store::{name_from_key, stable_hash};
 use tokio::sync::{oneshot, watch};
 
-use crate::thread::Running;
+use crate::thread::GatewayHandle;
 
-/// The key of a record that says that the gateway of a node serves, before the name of the node.
+/// The key prefix of the records that mark a node's gateway as serving. The node's name follows the prefix.
 const SERVING: &str = "!serving/";
-/// The keys of registrations begin with a hexadecimal digit.
+/// The key at which a scan of registrations starts. Their keys begin with a hexadecimal digit.
 const FIRST_KEY: &[u8] = b"0";
-/// Other nodes wait so long before they stand in. A node that restarts quickly keeps its devices.
+/// The delay before other nodes restore the devices of a node that is not serving. A node that restarts quickly keeps its
+/// devices.
 const STAND_IN_DELAY: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(250);
-/// The longest pause between two passes is this time, and a millisecond for each `BYTES_PER_MS` of records.
+/// The longest pause between two scans of the records is this time, plus a millisecond for each `BYTES_PER_MS` of records.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BYTES_PER_MS: usize = 3_000;
-/// Records that one query to the shards checks, and logins that wait at a time.
+/// Maximum number of records that one query to the shards checks, and of pending logins before the next query.
 const STEP: usize = 512;
 
-/// The task beside a running gateway.
-pub struct Restorer {
+/// The task that gives the stored registrations of a running LwM2M gateway their sessions again.
+pub struct RegistrationRestorer {
     pub node: Arc<Node>,
-    pub gateway: Arc<Running<Gateway>>,
+    pub gateway: Arc<GatewayHandle<Gateway>>,
     pub bytes_max: usize,
 }
 
 /// The nodes whose gateways serve, as hashes of their names.
-type Homes = BTreeSet<u64>;
+type ServingNodes = BTreeSet<u64>;
 
-impl Restorer {
-    /// Passes over the records: often after a change of the cluster, as sessions and records follow that with a delay, and then rarely.
-    /// `first_pass` is dropped after the first one.
+impl RegistrationRestorer {
+    /// Scans the records repeatedly: often after a change of the cluster, as sessions and records follow it with a delay,
+    /// and then rarely. `first_pass` is dropped after the first scan.
     pub async fn run(self, mut member_changes: watch::Receiver<()>, first_pass: oneshot::Sender<()>) {
-        let (mut status, mut first_pass) = (self.node.status().await, Some(first_pass));
-        let (mut homes, mut changed_at, mut due) = (Homes::new(), Instant::now(), Instant::now());
+        let (mut status, mut first_pass) = (self.node.cluster_status().await, Some(first_pass));
+        let (mut homes, mut changed_at, mut due) = (ServingNodes::new(), Instant::now(), Instant::now());
         loop {
             let are_members_new = member_changes.has_changed().unwrap_or(false);
             if are_members_new {
                 member_changes.mark_unchanged();
-                status = self.node.status().await;
+                status = self.node.cluster_status().await;
             }
             let members = [&status.running_nodes[..], &status.stopped_nodes[..]];
-            let present = self.homes(members);
+            let present = self.refresh_serving_nodes(members);
             if present != homes || are_members_new {
                 (homes, changed_at, due) = (present, Instant::now(), Instant::now());
             }
             if due <= Instant::now() {
                 let is_alone = status.running_nodes.len() + status.stopped_nodes.len() <= 1;
-                self.pass(&homes, is_alone || changed_at.elapsed() >= STAND_IN_DELAY).await;
-                let bytes = self.node.shared.registrations.read().bytes();
+                self.scan_records(&homes, is_alone || changed_at.elapsed() >= STAND_IN_DELAY).await;
+                let bytes = self.node.shared.registrations.read().memory_bytes();
                 let pause_max = PAUSE_MAX + Duration::from_millis((bytes / BYTES_PER_MS) as u64);
                 due = Instant::now() + (changed_at.elapsed() / 4).min(pause_max);
                 first_pass.take();
@@ -69,11 +70,11 @@ impl Restorer {
         }
     }
 
-    /// Returns the nodes whose gateways serve, and brings the records about that up to date.
-    fn homes(&self, [running, stopped]: [&[String]; 2]) -> Homes {
+    /// Returns the nodes whose gateways are serving, and updates the records that mark them.
+    fn refresh_serving_nodes(&self, [running, stopped]: [&[String]; 2]) -> ServingNodes {
         let node = &self.node;
         let serves = self.bytes_max > 0
-            && node.phase() == Phase::Running
+            && node.phase() == LifecyclePhase::Running
             && node.availability() == Availability::Serving;
         set_serving(node, &node.name, serves);
         let listed: Vec<String> = (node.shared.registrations.read().with_prefix(SERVING.as_bytes()))
@@ -87,19 +88,21 @@ impl Restorer {
         others.chain(serves.then_some(&node.name)).map(|name| stable_hash(name.as_bytes())).collect()
     }
 
-    /// Releases and restores devices. It ends early if the gateway or the node stops.
-    async fn pass(&self, homes: &Homes, may_stand_in: bool) -> Option<()> {
+    /// Releases the devices that belong to other nodes, and restores this node's devices. Ends early if the gateway or the
+    /// node stops.
+    async fn scan_records(&self, homes: &ServingNodes, may_stand_in: bool) -> Option<()> {
         let own = stable_hash(self.node.name.as_bytes());
         let others = homes.iter().copied().filter(|home| *home != own).collect();
-        self.gateway.ask(|gateway| gateway.review(others)).await?;
+        self.gateway.ask(|gateway| gateway.recheck_restored_devices(others)).await?;
         let is_for_this_node = |key: &str, home: u64| {
-            home == own || (may_stand_in && !homes.contains(&home) && stand_in(key, homes) == Some(own))
+            home == own
+                || (may_stand_in && !homes.contains(&home) && substitute_node(key, homes) == Some(own))
         };
         let mut next = homes.contains(&own).then(|| FIRST_KEY.to_vec());
         while let Some(first) = next.take() {
             let keys: Vec<String> = {
                 let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
-                let mut records = all.from_key(&first);
+                let mut records = all.iter_from_key(&first);
                 let step = records.by_ref().take(STEP);
                 let wanted = step
                     .filter(|(key, _, entry)| entry.expires_at > now && is_for_this_node(key, entry.home));
@@ -113,7 +116,7 @@ impl Restorer {
         self.await_logins(0).await
     }
 
-    /// Restores those of these registrations for which no node has a session.
+    /// Restores each of these registrations for which no node has a session.
     async fn restore(&self, mut keys: Vec<String>) -> Option<()> {
         if keys.is_empty() {
             return Some(());
@@ -122,7 +125,7 @@ impl Restorer {
         let answers = self
             .node
             .query(move |view| {
-                asked.iter().filter(|key| view.knows_session(name_in(key))).cloned().collect::<Vec<_>>()
+                asked.iter().filter(|key| view.knows_session(name_from_key(key))).cloned().collect::<Vec<_>>()
             })
             .await;
         (answers.len() == self.node.shared.shards).then_some(())?;
@@ -135,25 +138,26 @@ impl Restorer {
         Some(())
     }
 
-    /// Waits until at most so many restorations are left.
+    /// Waits until at most `left` restorations are pending.
     async fn await_logins(&self, left: usize) -> Option<()> {
-        while self.gateway.ask(|gateway| gateway.restoring()).await? > left {
+        while self.gateway.ask(|gateway| gateway.pending_restorations()).await? > left {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         Some(())
     }
 }
 
-/// Returns the node that stands in for a registration. All nodes choose the same one (rendezvous hashing).
-fn stand_in(key: &str, homes: &Homes) -> Option<u64> {
+/// Returns the node that restores a registration whose home node is not serving. All nodes choose alike (rendezvous
+/// hashing).
+fn substitute_node(key: &str, homes: &ServingNodes) -> Option<u64> {
     homes.iter().copied().max_by_key(|home| stable_hash(&[key.as_bytes(), &home.to_be_bytes()].concat()))
 }
 
-/// Tells the cluster whether the gateway of a node serves, unless it knows that.
+/// Records in the cluster whether the gateway of a node is serving, unless the record is already right.
 pub fn set_serving(node: &Node, name: &str, serves: bool) {
     let key = format!("{SERVING}{name}");
     if node.shared.registrations.read().find(&key).is_some() != serves {
-        let value = serves.then(|| Entry::MARK.encode());
+        let value = serves.then(|| RegistrationRecord::MARK.encode());
         drop(node.control.ask(|reply| RecordCommand::WriteRegistration { key: key.into(), value, reply }));
     }
 }

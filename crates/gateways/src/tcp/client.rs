@@ -1,4 +1,4 @@
-//! One connection: its stream, the readiness of its socket, and its machine.
+//! One STOMP connection: its stream, the readiness of its socket, and its state machine.
 
 use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
@@ -10,83 +10,88 @@ use net::stream::Stream;
 use net::tls::identity::Credential;
 use node::listeners::GatewayListener;
 use platform::Clock;
-use protocols::session::{End, Login, Request, SessionId, Sessions};
+use protocols::session::{EndReason, Login, Request, SessionId, Sessions};
 use protocols::stomp::{Connection, Effects};
 
 use crate::pipes::Pipes;
 
-/// Milliseconds in which a client has to take its last frames, and then to close.
+/// Milliseconds that a closing client has to read its last frames. It then has `LINGER_MS` to close its socket.
 const FLUSH_MS: u64 = 30_000;
 const LINGER_MS: u64 = 2_000;
 
 pub struct Client {
-    pub origin: Origin,
+    pub origin: ConnectionOrigin,
     pub machine: Connection,
-    /// `None` while the thread for handshakes has it.
+    /// The stream; `None` while the TLS handshake thread has it.
     stream: Option<Stream>,
     phase: Phase,
-    input: Input,
+    input: ReadState,
     is_writable: bool,
-    /// The memory of the machine at its last step.
+    /// The memory of the connection in bytes, as it was last added to the driver's total.
     pub counted_bytes: usize,
     /// The client is in the driver's queue.
     pub is_queued: bool,
-    /// The client is in the table of strangers.
-    pub is_stranger: bool,
-    /// The log has a warning about its acknowledgements.
+    /// True if the client is in the table of unauthenticated connections.
+    pub is_unverified: bool,
+    /// True if a warning about the client's missing acknowledgements has been logged.
     pub is_reported: bool,
 }
 
-pub struct Origin {
+pub struct ConnectionOrigin {
     pub peer: SocketAddr,
-    /// Counts the connections. Unlike a key, it is not used again.
+    /// The serial number of the connection. Unlike a slab key, it is never reused.
     pub serial: u64,
     pub listener: Arc<GatewayListener>,
 }
 
-/// All phases but `Open` have a deadline.
+/// The phase of a connection. All phases except `Open` have a deadline.
 #[derive(Clone, Copy)]
 enum Phase {
     Handshake(Now),
     Open,
-    /// The machine has closed, and output is left.
+    /// The STOMP connection has closed, and its remaining output is being written.
     Flushing(Now),
     /// Input is discarded. A close with unread input would reset the connection, and the client might lose its last frame.
     Lingering(Now),
 }
 
-/// The input of the socket. An event only moves it down this list.
+/// The read state of the socket. A socket event can only change it to a later variant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Input {
+enum ReadState {
     Drained,
     Readable,
-    /// The end follows the remaining bytes, and no further event announces it.
+    /// The peer has closed. End of file follows the remaining bytes, and no further event announces it.
     Closing,
     Ended,
 }
 
 impl Client {
-    pub fn new(origin: Origin, mut stream: Stream, machine: Connection, handshake_ends_at: Now) -> Client {
+    pub fn new(
+        origin: ConnectionOrigin,
+        mut stream: Stream,
+        machine: Connection,
+        handshake_ends_at: Now,
+    ) -> Client {
         Client {
             origin,
             machine,
             phase: if stream.is_handshaking() { Phase::Handshake(handshake_ends_at) } else { Phase::Open },
             stream: Some(stream),
-            input: Input::Readable,
+            input: ReadState::Readable,
             is_writable: true,
             counted_bytes: 0,
             is_queued: false,
-            is_stranger: false,
+            is_unverified: false,
             is_reported: false,
         }
     }
 
-    pub fn note(&mut self, event: &mio::event::Event) {
+    pub fn update_readiness(&mut self, event: &mio::event::Event) {
         self.is_writable |= event.is_writable() || event.is_write_closed() || event.is_error();
         if event.is_read_closed() || event.is_error() {
-            self.input = self.input.max(Input::Closing);
+            self.input = self.input.max(ReadState::Closing);
         } else if event.is_readable() || self.is_handshaking() {
-            self.input = self.input.max(Input::Readable);
+            self.input = self.input.max(ReadState::Readable);
         }
     }
 
@@ -94,22 +99,28 @@ impl Client {
         matches!(self.phase, Phase::Handshake(_))
     }
 
-    /// Gives the stream away if its handshake can get further.
-    pub fn lend_stream(&mut self) -> Option<Stream> {
+    /// Takes the stream for the TLS handshake thread, if the handshake can make progress.
+    pub fn take_stream_for_handshake(&mut self) -> Option<Stream> {
         let stream = self
             .stream
-            .take_if(|_| matches!(self.phase, Phase::Handshake(_)) && self.input != Input::Drained)?;
-        if self.input == Input::Readable {
-            self.input = Input::Drained;
+            .take_if(|_| matches!(self.phase, Phase::Handshake(_)) && self.input != ReadState::Drained)?;
+        if self.input == ReadState::Readable {
+            self.input = ReadState::Drained;
         }
         Some(stream)
     }
 
-    pub fn take_back(&mut self, mut stream: Stream) {
+    pub fn return_stream(&mut self, mut stream: Stream) {
         if !stream.is_handshaking() {
             // The last record of the handshake may have come together with frames.
-            (self.phase, self.input) = (Phase::Open, self.input.max(Input::Readable));
-            for kind in self.origin.listener.current().weak_tls.due(stream.weaknesses(), Clock::epoch().0) {
+            (self.phase, self.input) = (Phase::Open, self.input.max(ReadState::Readable));
+            for kind in self
+                .origin
+                .listener
+                .current_rules()
+                .weak_tls
+                .take_due_warnings(stream.tls_weaknesses(), Clock::epoch().0)
+            {
                 tracing::warn!(peer = %self.origin.peer, kind, "a client's TLS is out of date");
             }
         }
@@ -117,7 +128,7 @@ impl Client {
     }
 
     fn can_read(&self) -> bool {
-        matches!(self.input, Input::Readable | Input::Closing)
+        matches!(self.input, ReadState::Readable | ReadState::Closing)
             && match self.phase {
                 Phase::Handshake(_) => false,
                 Phase::Open => self.machine.wants_input(),
@@ -130,8 +141,11 @@ impl Client {
         let (true, Some(stream)) = (self.can_read(), &mut self.stream) else { return 0 };
         match stream.read(buffer) {
             Ok(count @ 1..) => {
-                if self.input == Input::Readable && count < buffer.len() && !stream.may_hold_more() {
-                    self.input = Input::Drained;
+                if self.input == ReadState::Readable
+                    && count < buffer.len()
+                    && !stream.may_have_buffered_input()
+                {
+                    self.input = ReadState::Drained;
                 }
                 self.machine.receive(
                     &buffer[..count],
@@ -140,10 +154,10 @@ impl Client {
                 );
                 return count;
             }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.input = Input::Drained,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.input = ReadState::Drained,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Ok(0) | Err(_) => {
-                self.input = Input::Ended;
+                self.input = ReadState::Ended;
                 self.machine.end_input();
             }
         }
@@ -155,7 +169,7 @@ impl Client {
         if let (Phase::Open, Some(stream)) = (self.phase, &mut self.stream) {
             self.machine.advance(now, &mut TcpEffects { pipes, origin: &self.origin, stream });
             if self.machine.is_open() {
-                stream.logged_in();
+                stream.mark_authenticated();
             } else if self.machine.is_closed() {
                 self.phase = Phase::Flushing(now.plus(FLUSH_MS));
             }
@@ -171,7 +185,7 @@ impl Client {
         match self.phase {
             Phase::Open => true,
             Phase::Handshake(deadline) | Phase::Flushing(deadline) => now < deadline,
-            Phase::Lingering(deadline) => now < deadline && self.input != Input::Ended,
+            Phase::Lingering(deadline) => now < deadline && self.input != ReadState::Ended,
         }
     }
 
@@ -183,12 +197,13 @@ impl Client {
             && let output @ [_, ..] = if is_web { self.machine.first_frame() } else { self.machine.output() }
         {
             match stream.write(&[IoSlice::new(output)]) {
-                Ok(count @ 1..) => self.machine.written(count, now),
+                Ok(count @ 1..) => self.machine.consume_output(count, now),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_writable = false,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // The client is gone, but its last frames may still be in the socket. A read finds the end behind them.
+                // The client is gone, but its last frames may still be in the socket. Reading them then leads to the end of
+                // file.
                 Ok(0) | Err(_) => {
-                    self.machine.written(output.len(), now);
+                    self.machine.consume_output(output.len(), now);
                     let _ = stream.socket().map(|socket| socket.shutdown(Shutdown::Both));
                 }
             }
@@ -202,7 +217,7 @@ impl Client {
         }
     }
 
-    /// The time at which the client gets further without an event, which may have passed already.
+    /// The time at which the client must be run again even without a socket event. The time may have passed already.
     pub fn wake_at(&self) -> Option<Now> {
         match self.phase {
             _ if self.can_read() => Some(Now(0)),
@@ -216,7 +231,7 @@ impl Client {
 
 struct TcpEffects<'a> {
     pipes: &'a mut Pipes,
-    origin: &'a Origin,
+    origin: &'a ConnectionOrigin,
     stream: &'a mut Stream,
 }
 
@@ -233,22 +248,22 @@ impl Sessions for TcpEffects<'_> {
         self.pipes.has_capacity(session)
     }
 
-    fn close(&mut self, session: SessionId, end: End) {
+    fn close(&mut self, session: SessionId, end: EndReason) {
         self.pipes.close(session, end);
     }
 }
 
 impl Effects for TcpEffects<'_> {
     fn open(&mut self, session: SessionId, login: &Login<'_>) -> Result<(), Reason> {
-        let Origin { peer, listener, .. } = self.origin;
+        let ConnectionOrigin { peer, listener, .. } = self.origin;
         self.pipes.open(
             session,
-            &listener.current(),
+            &listener.current_rules(),
             *peer,
             self.stream.peer_certificate().map(Credential::Certificate).as_ref(),
             login,
         )?;
-        self.pipes.absorb_bursts(session);
+        self.pipes.enable_reserve_buffer(session);
         Ok(())
     }
 }

@@ -1,50 +1,50 @@
-//! The world of a machine on UDP: its sessions, and the ways to its peers.
+//! The effects of a gateway machine on UDP: requests to its broker sessions, and datagrams to its peers.
 
 use std::net::{SocketAddr, UdpSocket};
 
 use config::Zone;
 use config::gateways::Kind;
 use mqtt::{Now, Reason};
-use net::dtls::{AssociationId, Standing};
+use net::dtls::{AssociationId, EvictionClass};
 use net::tls::identity::Credential;
 use net::udp::Path;
-use protocols::allowance::{Allowance, HEADER_BYTES};
-use protocols::datagram::{Effects, Peer, Proof};
-use protocols::session::{End, Login, Request, SessionId, Sessions};
+use protocols::allowance::{AmplificationLimiter, HEADER_BYTES};
+use protocols::datagram::{DtlsCredential, Effects, Peer};
+use protocols::session::{EndReason, Login, Request, SessionId, Sessions};
 
-use super::routes::Routes;
-use super::secure::Secure;
-use super::{Port, proofs};
+use super::routes::LocalEndpoints;
+use super::secure::DtlsListener;
+use super::{ListeningPort, proofs};
 use crate::pipes::Pipes;
 
 pub struct UdpEffects {
     pub pipes: Pipes,
-    pub(super) ports: Vec<Port>,
-    pub routes: Routes,
-    /// For associations that have left the IP address of their handshake.
-    pub allowance: Allowance,
+    pub(super) ports: Vec<ListeningPort>,
+    pub routes: LocalEndpoints,
+    /// The amplification limit for DTLS associations that have left the IP address of their handshake.
+    pub allowance: AmplificationLimiter,
     pub now: Now,
-    /// The sender of the datagram that the machine handles, and the bytes that it may still get as a stranger.
-    pub stranger: Option<(Peer, usize)>,
+    /// The sender of the datagram being handled, and the bytes that may still be sent to it as an unverified peer.
+    pub unverified: Option<(Peer, usize)>,
 }
 
 impl UdpEffects {
-    pub fn secured(&mut self) -> impl Iterator<Item = &mut Secure> {
+    pub fn dtls_listeners(&mut self) -> impl Iterator<Item = &mut DtlsListener> {
         self.ports.iter_mut().filter_map(|port| port.secure.as_mut())
     }
 
-    fn association(&mut self, peer: &Peer) -> Option<(&mut Secure, AssociationId)> {
-        let (id, (port, _)) = (peer.association?, self.routes.back_to(peer));
+    fn association(&mut self, peer: &Peer) -> Option<(&mut DtlsListener, AssociationId)> {
+        let (id, (port, _)) = (peer.association?, self.routes.path_to_peer(peer));
         Some((self.ports[port].secure.as_mut()?, id))
     }
 
     /// The address that a peer has now.
-    fn address(&mut self, peer: &Peer) -> SocketAddr {
+    fn current_address(&mut self, peer: &Peer) -> SocketAddr {
         self.association(peer).and_then(|(secure, id)| secure.server.address(id)).unwrap_or(peer.address())
     }
 
-    pub fn detach(&mut self, session: SessionId, standing: Standing) {
-        self.secured().for_each(|secure| secure.detach(session, standing));
+    pub fn detach(&mut self, session: SessionId, standing: EvictionClass) {
+        self.dtls_listeners().for_each(|secure| secure.detach(session, standing));
     }
 
     pub fn flush(&mut self, now: Now) {
@@ -62,12 +62,13 @@ impl UdpEffects {
         credential: Option<Credential>,
         login: &Login<'_>,
     ) -> Result<(), Reason> {
-        // Without its credential the client could choose the names that the listener takes from that.
+        // Refuse: without its credential, the client could freely choose the names that the listener takes from the
+        // credential.
         if peer.credential.is_some() && credential.is_none() {
             return Err(Reason::ServerUnavailable);
         }
-        let (port, _) = self.routes.back_to(peer);
-        let (listener, address) = (self.ports[port].listener.current(), self.address(peer));
+        let (port, _) = self.routes.path_to_peer(peer);
+        let (listener, address) = (self.ports[port].listener.current_rules(), self.current_address(peer));
         self.pipes.open(session, &listener, address, credential.as_ref(), login)?;
         if let Some((secure, id)) = self.association(peer) {
             secure.attach(session, id);
@@ -95,9 +96,9 @@ impl Sessions for UdpEffects {
         self.pipes.has_capacity(session)
     }
 
-    fn close(&mut self, session: SessionId, end: End) {
+    fn close(&mut self, session: SessionId, end: EndReason) {
         self.pipes.close(session, end);
-        self.detach(session, Standing::Known);
+        self.detach(session, EvictionClass::Known);
     }
 }
 
@@ -111,24 +112,24 @@ impl Effects for UdpEffects {
         &mut self,
         session: SessionId,
         peer: &Peer,
-        proof: Option<&Proof>,
+        proof: Option<&DtlsCredential>,
         login: &Login<'_>,
     ) -> Result<(), Reason> {
-        self.log_in(session, peer, proof.and_then(proofs::credential_in), login)
+        self.log_in(session, peer, proof.and_then(proofs::decode_credential), login)
     }
 
-    fn proof(&mut self, peer: &Peer) -> Option<Proof> {
-        self.credential(peer).as_ref().map(proofs::proof_of)
+    fn dtls_credential(&mut self, peer: &Peer) -> Option<DtlsCredential> {
+        self.credential(peer).as_ref().map(proofs::encode_credential)
     }
 
     fn local_address(&self, peer: &Peer) -> SocketAddr {
-        let (port, path) = self.routes.back_to(peer);
+        let (port, path) = self.routes.path_to_peer(peer);
         let bound = self.ports[port].address;
         SocketAddr::new(path.local.unwrap_or(bound.ip()), bound.port())
     }
 
-    fn via(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8> {
-        let suits = |port: &Port| {
+    fn closest_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8> {
+        let suits = |port: &ListeningPort| {
             // A wildcard address of IPv6 also serves IPv4.
             let reaches = port.address.is_ipv4() == peer.ip.is_ipv4()
                 || (port.address.is_ipv6() && port.address.ip().is_unspecified());
@@ -140,44 +141,46 @@ impl Effects for UdpEffects {
         };
         let suitable = self.ports.iter().enumerate().filter(|(_, port)| suits(port));
         let (number, port) = suitable.min_by_key(|(_, port)| distance(port.address))?;
-        // The device expects the address that it has sent to. That may be one of a node that is gone.
+        // The device expects replies from the address that it has sent to, but that address may belong to a node that is
+        // gone.
         let is_own = |ip| self.routes.has_local(ip) || UdpSocket::bind((ip, 0)).is_ok();
         let local = Some(local.ip())
             .filter(|ip| port.address.ip().is_unspecified() && !ip.is_unspecified() && is_own(*ip));
-        Some(self.routes.peer(number, &Path { remote: peer.address(), local }).via)
+        Some(self.routes.peer_for_path(number, &Path { remote: peer.address(), local }).via)
     }
 
-    fn follow(&mut self, session: SessionId, peer: &Peer) {
-        let address = self.address(peer);
+    fn move_session(&mut self, session: SessionId, peer: &Peer) {
+        let address = self.current_address(peer);
         self.pipes.request(session, Request::Moved(address));
         // An LwM2M device does not return to its old association. A CoAP client may still have observations there.
         let is_abandoned = self.ports[0].listener.kind == Kind::Lwm2m;
-        self.detach(session, if is_abandoned { Standing::Stranger } else { Standing::Known });
+        self.detach(session, if is_abandoned { EvictionClass::Unverified } else { EvictionClass::Known });
         if let Some((secure, id)) = self.association(peer) {
             secure.attach(session, id);
-            secure.keep(session);
+            secure.mark_in_use(session);
         }
     }
 
     fn send(&mut self, to: &Peer, datagram: &[u8]) {
-        let (port, path) = self.routes.back_to(to);
-        let Port { outbox, socket, secure, .. } = &mut self.ports[port];
+        let (port, path) = self.routes.path_to_peer(to);
+        let ListeningPort { outbox, socket, secure, .. } = &mut self.ports[port];
         let Some((secure, id)) = secure.as_mut().zip(to.association) else {
             return outbox.push(socket, &path, datagram);
         };
-        // The holder of a key can move its association to a forged address. Only a new handshake proves that (RFC 9146 §6).
+        // A client with a key can move its association to a forged address. Only a new handshake verifies an address (RFC
+        // 9146 §6).
         let unproved = secure.server.address(id).map(|address| address.ip()).filter(|ip| *ip != to.ip);
-        if unproved.is_none_or(|ip| self.allowance.spend(ip, HEADER_BYTES + datagram.len(), self.now)) {
+        if unproved.is_none_or(|ip| self.allowance.try_spend(ip, HEADER_BYTES + datagram.len(), self.now)) {
             secure.server.send(id, datagram);
         } else {
             tracing::info!(peer = %to.address(), "a DTLS client has to prove its new address by a handshake");
-            secure.server.end(id);
+            secure.server.close_association(id);
         }
     }
 
-    fn answer(&mut self, datagram: &[u8]) {
-        if let Some((peer, bytes)) = self.stranger.filter(|(_, bytes)| datagram.len() <= *bytes) {
-            self.stranger = Some((peer, bytes - datagram.len()));
+    fn answer_unverified(&mut self, datagram: &[u8]) {
+        if let Some((peer, bytes)) = self.unverified.filter(|(_, bytes)| datagram.len() <= *bytes) {
+            self.unverified = Some((peer, bytes - datagram.len()));
             self.send(&peer, datagram);
         }
     }
@@ -185,7 +188,7 @@ impl Effects for UdpEffects {
     fn broadcast(&mut self, datagram: &[u8]) {
         for port in &self.ports {
             if let Err(error) = net::udp::broadcast(&port.socket, datagram) {
-                tracing::warn!(listener = %port.listener.current().id, %error, "a broadcast cannot be sent");
+                tracing::warn!(listener = %port.listener.current_rules().id, %error, "a broadcast cannot be sent");
             }
         }
     }

@@ -1,21 +1,24 @@
-//! Credentials in the form in which machines compare and store them.
+//! DTLS credentials in the form in which gateway machines compare and store them.
 
-use net::tls::identity::{Credential, Identity};
-use protocols::datagram::Proof;
+use net::tls::identity::{CertNameMapping, Credential};
+use protocols::datagram::DtlsCredential;
 
-/// The first byte of [`Proof::bytes`]. Stored registrations contain it.
+/// The first byte of [`DtlsCredential::bytes`] gives the kind of credential. Stored registrations contain these values.
 const PSK_IDENTITY: u8 = 1;
 const CERTIFICATE: u8 = 2;
 
-pub fn proof_of(credential: &Credential) -> Proof {
+pub fn encode_credential(credential: &Credential) -> DtlsCredential {
     let bytes = match credential {
         Credential::PskIdentity(identity) => [&[PSK_IDENTITY], &identity[..]].concat(),
         Credential::Certificate(der) => [&[CERTIFICATE], &der[..]].concat(),
     };
-    Proof { name: Identity::default().of_credential(credential).common_name.unwrap_or_default(), bytes }
+    DtlsCredential {
+        name: CertNameMapping::default().names_from_credential(credential).common_name.unwrap_or_default(),
+        bytes,
+    }
 }
 
-pub fn credential_in(proof: &Proof) -> Option<Credential> {
+pub fn decode_credential(proof: &DtlsCredential) -> Option<Credential> {
     match proof.bytes.split_first()? {
         (&PSK_IDENTITY, identity) => Some(Credential::PskIdentity(identity.into())),
         (&CERTIFICATE, der) => Some(Credential::Certificate(der.into())),

@@ -1,41 +1,43 @@
-//! The part of a bridge on the shard threads. It turns messages into records.
+//! The part of a bridge that runs on the shard threads. It turns messages into records for the queue of the bridge.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker::replicated::Records;
-use broker::{DropReason, Event, EventKind, Scope, Selector};
+use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, MessageRef};
-use node::{BlockageOf, Node, Observation, Observer, Subscriber};
+use node::{BackpressureOf, Node, Observer, ObserverHandle, Subscriber};
 
-use super::setup::Setup;
+use super::setup::BridgeSetup;
 use super::status::Counters;
 use crate::delivery::{Queue, Record, order_key};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::target::Mountpoint;
 
-/// The place of a forwarder.
-pub(super) enum Forwarding {
-    /// As in 4.4 it subscribes, and so gets the messages of all nodes.
+/// The way in which the forwarder of a bridge receives messages: as a subscriber or as an observer.
+pub(super) enum ForwarderRegistration {
+    /// The forwarder subscribes, as in EMQ X 4.4, and so gets the messages of all nodes.
     Subscribed(Subscriber<Forwarder>),
-    /// With `at_least_once` it sees the messages that are published on this node, before they are acknowledged.
-    Observing(Observation<Forwarder>),
+    /// With `at_least_once`, the forwarder observes the messages published on this node, before they are acknowledged.
+    Observing(ObserverHandle<Forwarder>),
 }
 
-impl Forwarding {
-    /// Puts a forwarder in the place of an earlier one, without a gap.
-    pub async fn renew(place: &mut Option<Forwarding>, node: &Node, new: Forwarder) {
+impl ForwarderRegistration {
+    /// Replaces the registered forwarder by `new`, without missing a message.
+    pub async fn replace_forwarder(place: &mut Option<ForwarderRegistration>, node: &Node, new: Forwarder) {
         match (&*place, new.has_buffers()) {
-            (Some(Forwarding::Observing(observation)), true) => observation.update(|old| *old = new),
-            (_, true) => *place = Some(Forwarding::Observing(node.observe(new))),
-            (Some(Forwarding::Subscribed(subscriber)), false) => {
+            (Some(ForwarderRegistration::Observing(observation)), true) => {
+                observation.update(|old| *old = new)
+            }
+            (_, true) => *place = Some(ForwarderRegistration::Observing(node.add_observer(new))),
+            (Some(ForwarderRegistration::Subscribed(subscriber)), false) => {
                 subscriber.subscribe(new.clone(), new.filters).await
             }
             (_, false) => {
-                let subscriber = node.subscriber(new.clone());
+                let subscriber = node.add_subscriber(new.clone());
                 subscriber.subscribe(new.clone(), new.filters).await;
-                *place = Some(Forwarding::Subscribed(subscriber));
+                *place = Some(ForwarderRegistration::Subscribed(subscriber));
             }
         }
         node.query(|_| ()).await;
@@ -50,13 +52,13 @@ pub(super) struct Forwarder {
     mountpoint: Mountpoint,
     queue: Queue,
     counters: Arc<Counters>,
-    /// The queue gets the records of a turn together.
+    /// The records of the current loop iteration of the shard. They are pushed to the queue together.
     records: Vec<Record>,
     replicated: Records,
 }
 
 impl Forwarder {
-    pub fn new(setup: &Setup, queue: Queue, counters: Arc<Counters>) -> Forwarder {
+    pub fn new(setup: &BridgeSetup, queue: Queue, counters: Arc<Counters>) -> Forwarder {
         let (name, mountpoint) = (setup.name.clone(), setup.forward_mountpoint.clone());
         Forwarder {
             name,
@@ -77,25 +79,26 @@ impl Observer for Forwarder {
             self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
         Selector::new(
             self.has_buffers().then_some(EventKind::Published).as_slice(),
-            Scope::Topics(filters.collect()),
+            SelectorScope::Topics(filters.collect()),
         )
     }
 
-    fn event(&mut self, event: &Event<'_>, now: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         if let Event::Published { message, .. } = event {
             self.replicated.trigger = event.into();
-            self.message(message, now);
+            self.on_message(message, now);
         }
     }
 
-    fn message(&mut self, message: &MessageRef<'_>, now: Epoch) {
-        // A topic that is too long becomes an empty one, and so a dead letter.
+    fn on_message(&mut self, message: &MessageRef<'_>, now: Epoch) {
+        // If the mount point makes the topic too long, the topic is left empty, and the record later becomes a dead letter.
         let topic = &self.mountpoint.mount(message.topic).unwrap_or_default();
         if mark::would_return(message, self.broker, Some(&self.name), topic) {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        // The key tells whose messages wait behind a denied one, and whose are refused at the limit of the dead letters.
+        // The order key is the publisher. Only its messages wait after a denied message, or are refused at the dead letter
+        // limit.
         let key = order_key(message.publisher_id());
         let message = MessageRef { topic, publisher: b"", ..*message };
         let mut data = Vec::with_capacity(message.encoded_bytes());
@@ -106,15 +109,16 @@ impl Observer for Forwarder {
     }
 
     fn has_buffers(&self) -> bool {
-        self.queue.buffer().is_some()
+        self.queue.replicated_buffer().is_some()
     }
 
-    fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        let message = event.about().1.filter(|message| message.publisher != broker::linked::PUBLISHER)?;
-        self.queue.blockage(order_key(message.publisher_id()), of)
+    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+        let message =
+            event.client_and_message().1.filter(|message| message.publisher != broker::linked::PUBLISHER)?;
+        self.queue.backpressure(order_key(message.publisher_id()), of)
     }
 
-    fn records(&mut self) -> Option<&mut Records> {
+    fn pending_records(&mut self) -> Option<&mut Records> {
         Some(&mut self.replicated)
     }
 

@@ -1,31 +1,32 @@
-//! One bridge. Its three parts have different lifetimes, so that a stop, a reload or an unload loses no queued message.
+//! One bridge. Its queue, forwarder and connection have different lifetimes, so a stop, reload or unload loses no queued
+//! message.
 
 use futures_util::future::OptionFuture;
 
-use super::forwarder::{Forwarder, Forwarding};
-use super::link::{Link, Services};
-use super::setup::Setup;
-use super::status::{BridgeStatus, BridgeSubscription, Change};
+use super::forwarder::{Forwarder, ForwarderRegistration};
+use super::link::{BridgeConnection, BridgeServices};
+use super::setup::BridgeSetup;
+use super::status::{BridgeChange, BridgeStatus, BridgeSubscription};
 use crate::delivery::Queue;
 
 pub(super) struct Bridge {
-    setup: Setup,
-    services: Services,
-    /// From the first start on.
+    setup: BridgeSetup,
+    services: BridgeServices,
+    /// The queue of outgoing messages. It exists from the first start of the bridge on.
     pub queue: Option<Queue>,
-    /// From a start until the plugin is unloaded.
-    pub forwarder: Option<Forwarding>,
-    /// From a start until a stop.
-    pub link: Option<Link>,
+    /// The forwarder exists from a start of the bridge until the plugin is unloaded.
+    pub forwarder: Option<ForwarderRegistration>,
+    /// The connection to the remote broker. It exists from a start of the bridge until its stop.
+    pub link: Option<BridgeConnection>,
 }
 
 impl Bridge {
-    pub fn new(setup: Setup, services: Services) -> Bridge {
+    pub fn new(setup: BridgeSetup, services: BridgeServices) -> Bridge {
         setup.warn_of_old_queue();
         Bridge { setup, services, queue: None, forwarder: None, link: None }
     }
 
-    pub async fn configure(&mut self, setup: Setup) {
+    pub async fn configure(&mut self, setup: BridgeSetup) {
         let starts = setup.starts_itself || self.link.is_some();
         self.stop().await;
         self.setup = setup;
@@ -37,7 +38,8 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
-        let sink = self.link.get_or_insert_with(|| Link::open(&self.setup, &self.services)).sink.clone();
+        let sink =
+            self.link.get_or_insert_with(|| BridgeConnection::open(&self.setup, &self.services)).sink.clone();
         let queue = self.services.delivery.open(
             &format!("bridge:{}", self.setup.name),
             self.setup.queue.clone(),
@@ -51,7 +53,8 @@ impl Bridge {
     async fn renew_forwarder(&mut self) {
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone());
-            Forwarding::renew(&mut self.forwarder, &self.services.node, forwarder).await;
+            ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder)
+                .await;
         }
     }
 
@@ -67,28 +70,28 @@ impl Bridge {
         self.stop().await;
     }
 
-    pub async fn change(&mut self, change: &Change) -> Result<(), String> {
+    pub async fn apply_change(&mut self, change: &BridgeChange) -> Result<(), String> {
         match change {
-            Change::Start => self.start().await?,
-            Change::Stop => self.stop().await,
-            Change::AddForward(filter) => self.setup.add_forward(filter)?,
-            Change::DeleteForward(filter) => self.setup.forwards.retain(|other| other != filter),
-            Change::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
-            Change::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
-            Change::ResendDeadLetters => {
+            BridgeChange::Start => self.start().await?,
+            BridgeChange::Stop => self.stop().await,
+            BridgeChange::AddForward(filter) => self.setup.add_forward(filter)?,
+            BridgeChange::DeleteForward(filter) => self.setup.forwards.retain(|other| other != filter),
+            BridgeChange::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
+            BridgeChange::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
+            BridgeChange::ResendDeadLetters => {
                 _ = OptionFuture::from(self.queue.as_ref().map(Queue::resend_dead_letters))
                     .await
                     .transpose()?
             }
-            Change::DeleteDeadLetters => {
+            BridgeChange::DeleteDeadLetters => {
                 _ = OptionFuture::from(self.queue.as_ref().map(Queue::delete_dead_letters))
                     .await
                     .transpose()?
             }
         }
         match (change, &self.link) {
-            (Change::AddForward(_) | Change::DeleteForward(_), _) => self.renew_forwarder().await,
-            (Change::AddSubscription(_) | Change::DeleteSubscription(_), Some(link)) => {
+            (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.renew_forwarder().await,
+            (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(link)) => {
                 link.subscribe(&self.setup.subscriptions)
             }
             _ => {}
@@ -97,7 +100,7 @@ impl Bridge {
     }
 
     pub fn status(&self) -> BridgeStatus {
-        let (status, error) = self.link.as_ref().map(Link::state).unwrap_or_default();
+        let (status, error) = self.link.as_ref().map(BridgeConnection::state).unwrap_or_default();
         let subscriptions = self.setup.subscriptions.iter();
         BridgeStatus {
             node: self.services.node.name.clone(),

@@ -9,54 +9,54 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::receiver::Receiver;
-use super::setup::Setup;
-use super::status::{BridgeState, Change, Counters};
+use super::receiver::BridgeReceiver;
+use super::setup::BridgeSetup;
+use super::status::{BridgeChange, BridgeState, Counters};
 use crate::delivery::Delivery;
 use crate::sinks::mqtt::MqttSink;
-use crate::sinks::mqtt::echoes::Echoes;
+use crate::sinks::mqtt::echoes::ExpectedEchoes;
 use crate::sinks::mqtt::own_echoes::OwnEchoes;
-use crate::sinks::mqtt::subscribed::Subscribed;
+use crate::sinks::mqtt::subscribed::RemoteFilterFile;
 
-/// A command waits so long for the other broker.
+/// Maximum time that a command waits for the confirmation of the remote broker.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(15);
 
 /// The parts of the node that all bridges use.
 #[derive(Clone)]
-pub(super) struct Services {
+pub(super) struct BridgeServices {
     pub node: Arc<Node>,
     pub delivery: Delivery,
     pub counters: Arc<Counters>,
 }
 
-impl Services {
+impl BridgeServices {
     pub fn set_alarm(&self, bridge: &str, error: Option<&str>) {
         let (control, name) = (&self.node.control, format!("bridge_down/{bridge}"));
-        let Some(error) = error else { return control.deactivate(&name) };
+        let Some(error) = error else { return control.deactivate_alarm(&name) };
         control.update_alarm(
             &name,
-            json!({"bridge": bridge, "error": error, "fault": crate::fault_kind::FaultKind::of(error)}),
+            json!({"bridge": bridge, "error": error, "fault": crate::fault_kind::FaultKind::from_error_text(error)}),
             format!("The bridge {bridge} does not work: {error}"),
         );
     }
 }
 
-pub(super) struct Link {
+pub(super) struct BridgeConnection {
     pub sink: Arc<MqttSink>,
     client: Arc<Client>,
-    receiver: Arc<Receiver>,
+    receiver: Arc<BridgeReceiver>,
     delivery: Delivery,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Link {
-    pub fn open(setup: &Setup, services: &Services) -> Link {
-        let Services { node, delivery, counters } = services;
+impl BridgeConnection {
+    pub fn open(setup: &BridgeSetup, services: &BridgeServices) -> BridgeConnection {
+        let BridgeServices { node, delivery, counters } = services;
         let listener = format!("{}/{}", node.name, setup.name);
         let may_echo = !setup.options.version.is_v5() && !setup.options.bridge_mode;
         let own_echoes = (may_echo && !setup.has_late_echoes).then(Arc::<OwnEchoes>::default);
         let receiver = Arc::new(
-            Receiver::new(
+            BridgeReceiver::new(
                 &setup.name,
                 setup.broker,
                 &setup.receive_mountpoint,
@@ -70,18 +70,18 @@ impl Link {
             Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
-            echoes: Echoes::of(setup.broker),
+            echoes: ExpectedEchoes::for_broker(setup.broker),
             no_local: (!may_echo || own_echoes.is_some()).then_some(listener),
             own_echoes: own_echoes.clone(),
             sent: counters.sent.clone(),
         });
         subscribe(&client, &receiver, &setup.subscriptions);
         let mut tasks = vec![
-            delivery.spawn(receiver.clone().keep_announced()),
+            delivery.spawn(receiver.clone().announce_periodically()),
             delivery.spawn(run(client.clone(), setup.clone(), services.clone())),
         ];
-        tasks.extend(own_echoes.map(|own| delivery.spawn(own.watch(client.clone()))));
-        Link { sink, client, receiver, delivery: delivery.clone(), tasks }
+        tasks.extend(own_echoes.map(|own| delivery.spawn(own.expire_missing_echoes(client.clone()))));
+        BridgeConnection { sink, client, receiver, delivery: delivery.clone(), tasks }
     }
 
     pub fn subscribe(&self, all: &Subscriptions) {
@@ -98,18 +98,20 @@ impl Link {
         (state, status.error())
     }
 
-    /// Waits until the peers and the other broker know of a change.
-    pub fn confirm(&self, change: Change) -> JoinHandle<Result<(), String>> {
+    /// Waits until the peer nodes and the remote broker have applied a change.
+    pub fn wait_until_applied(&self, change: BridgeChange) -> JoinHandle<Result<(), String>> {
         let (client, receiver) = (self.client.clone(), self.receiver.clone());
         let confirmed = async move {
             let (filter, is_wanted) = match change {
-                Change::Start => return tokio::join!(client.check(), receiver.announce()).0,
-                Change::AddSubscription(added) => (added.topic, true),
-                Change::DeleteSubscription(filter) => (filter, false),
+                BridgeChange::Start => {
+                    return tokio::join!(client.check_connection(), receiver.announce_filters()).0;
+                }
+                BridgeChange::AddSubscription(added) => (added.topic, true),
+                BridgeChange::DeleteSubscription(filter) => (filter, false),
                 _ => return Ok(()),
             };
-            receiver.announce().await;
-            // Without a connection the change takes effect on the next one.
+            receiver.announce_filters().await;
+            // If the client is not connected, the change takes effect when it connects next.
             let is_open = |status: &Status| matches!(status, Status::Connected(grants) if grants.contains_key(&filter) != is_wanted);
             match client.status().wait_for(|status| !is_open(status)).await.as_deref() {
                 Ok(Status::Connected(grants)) => grants.get(&filter).cloned().unwrap_or(Ok(())),
@@ -127,28 +129,28 @@ impl Link {
             let _ = task.await;
         }
         self.client.close().await;
-        self.receiver.listen(Vec::new());
+        self.receiver.set_echo_filters(Vec::new());
     }
 }
 
-fn subscribe(client: &Client, receiver: &Receiver, all: &Subscriptions) {
-    receiver.listen(all.keys().cloned().collect());
+fn subscribe(client: &Client, receiver: &BridgeReceiver, all: &Subscriptions) {
+    receiver.set_echo_filters(all.keys().cloned().collect());
     client.subscribe(all.clone());
 }
 
-async fn run(client: Arc<Client>, setup: Setup, services: Services) {
+async fn run(client: Arc<Client>, setup: BridgeSetup, services: BridgeServices) {
     if setup.options.clean_start {
-        return watch(&client, &setup.name, &services).await;
+        return watch_connection(&client, &setup.name, &services).await;
     }
     let name = format!("bridge.mqtt.{}", setup.name);
-    let subscribed = Subscribed::load(&services.node, &name, &setup.subscriptions).await;
-    tokio::join!(subscribed.follow(&client), watch(&client, &setup.name, &services));
+    let subscribed = RemoteFilterFile::load(&services.node, &name, &setup.subscriptions).await;
+    tokio::join!(subscribed.sync_with_client(&client), watch_connection(&client, &setup.name, &services));
 }
 
-/// Connects, and keeps the alarm up to date.
-async fn watch(client: &Client, bridge: &str, services: &Services) {
+/// Connects to the remote broker, and keeps the alarm of the bridge up to date.
+async fn watch_connection(client: &Client, bridge: &str, services: &BridgeServices) {
     let (mut status, mut reported) = (client.status(), None);
-    let _ = client.connected().await;
+    let _ = client.wait_connected().await;
     while status.changed().await.is_ok() {
         let error = status.borrow_and_update().error();
         if error.is_none() {

@@ -1,4 +1,4 @@
-//! Publishes the messages of the other broker in this cluster, without the echoes.
+//! Publishes the messages from the remote broker in this cluster. Drops echoes, which are messages that this cluster sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,32 +16,32 @@ use serde_json::json;
 
 use super::status::Counters;
 use crate::delivery::BoxFuture;
-use crate::sinks::mqtt::echoes::{Claim, Listener};
+use crate::sinks::mqtt::echoes::{EchoClaim, EchoListener};
 use crate::sinks::mqtt::mark;
-use crate::sinks::mqtt::own_echoes::{OwnEchoes, echo_of};
+use crate::sinks::mqtt::own_echoes::{OwnEchoes, own_echo_hash};
 use crate::sinks::mqtt::target::Mountpoint;
-use crate::source::{publish_safely, publishable};
+use crate::source::{filter_publishable, publish_until_confirmed};
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
-/// A peer is not asked for echoes for so long after it had no sink for the broker, and after it was silent.
+/// Time during which a peer is not asked about echoes: after it had no sink for this broker, and after it did not answer.
 const SKIP_IDLE: Duration = Duration::from_millis(100);
 const SKIP_SILENT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Receiver {
+pub(crate) struct BridgeReceiver {
     name: String,
     broker: u64,
     mountpoint: Mountpoint,
     node: Arc<Node>,
     publisher: Publisher,
     counters: Arc<Counters>,
-    listener: Mutex<Listener>,
+    listener: Mutex<EchoListener>,
     own_echoes: Option<Arc<OwnEchoes>>,
-    /// The running peers, each with the time from which it is asked.
+    /// The running peers, each with the earliest time at which it is asked about echoes again.
     peers: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl Receiver {
+impl BridgeReceiver {
     pub fn new(
         name: &str,
         broker: u64,
@@ -49,60 +49,65 @@ impl Receiver {
         listener: String,
         node: &Arc<Node>,
         counters: Arc<Counters>,
-    ) -> Receiver {
-        Receiver {
+    ) -> BridgeReceiver {
+        BridgeReceiver {
             name: name.to_owned(),
             broker,
             mountpoint: mountpoint.clone(),
             node: node.clone(),
             publisher: node.publisher(),
             counters,
-            listener: Mutex::new(Listener { name: listener, filters: Vec::new() }),
+            listener: Mutex::new(EchoListener { name: listener, filters: Vec::new() }),
             own_echoes: None,
             peers: Mutex::default(),
         }
     }
 
-    pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> Receiver {
-        Receiver { own_echoes, ..self }
+    pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> BridgeReceiver {
+        BridgeReceiver { own_echoes, ..self }
     }
 
-    /// This node expects echoes for these filters at once, and the peers after the next announcement.
-    pub fn listen(&self, filters: Vec<String>) {
+    /// Sets the filters for which echoes are expected. This node uses them at once, the peers after the next announcement.
+    pub fn set_echo_filters(&self, filters: Vec<String>) {
         self.listener.lock().filters = filters;
-        self.claim(&[]).answer();
+        self.build_echo_claim(&[]).answer();
     }
 
-    fn claim(&self, messages: &[Message]) -> Claim {
+    fn build_echo_claim(&self, messages: &[Message]) -> EchoClaim {
         let listener = self.listener.lock().clone();
-        Claim {
+        EchoClaim {
             broker: self.broker,
-            echoes: messages.iter().map(|message| listener.echo_of(&message.view())).collect(),
+            echoes: messages.iter().map(|message| listener.echo_hash(&message.view())).collect(),
             listener,
         }
     }
 
-    /// Tells all nodes the filters. They forget them without the next announcement.
-    pub async fn announce(&self) {
-        let claim = self.claim(&[]);
+    /// Announces the subscribed filters to all nodes. The nodes forget the filters unless the announcement is repeated.
+    pub async fn announce_filters(&self) {
+        let claim = self.build_echo_claim(&[]);
         claim.answer();
         let is_needed =
             !claim.listener.filters.is_empty() && self.node.shared.has_peers.load(Ordering::Relaxed);
-        let running = if is_needed { self.node.status().await.running_nodes } else { Vec::new() };
+        let running = if is_needed { self.node.cluster_status().await.running_nodes } else { Vec::new() };
         self.peers.lock().retain(|peer, _| running.contains(peer));
-        join_all(running.iter().filter(|peer| **peer != self.node.name).map(|peer| self.ask(peer, &claim)))
-            .await;
+        join_all(
+            running
+                .iter()
+                .filter(|peer| **peer != self.node.name)
+                .map(|peer| self.ask_peer_for_echoes(peer, &claim)),
+        )
+        .await;
     }
 
-    pub async fn keep_announced(self: Arc<Self>) {
+    pub async fn announce_periodically(self: Arc<Self>) {
         loop {
-            self.announce().await;
+            self.announce_filters().await;
             tokio::time::sleep(ANNOUNCE_EVERY).await;
         }
     }
 
-    /// `admin/src/api/bridges.rs` answers this query.
-    async fn ask(&self, peer: &str, claim: &Claim) -> Option<Vec<bool>> {
+    /// Asks a peer which of the received messages are echoes. `admin/src/api/bridges.rs` answers this query.
+    async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoClaim) -> Option<Vec<bool>> {
         let (name, body) =
             (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
         let asked =
@@ -118,7 +123,8 @@ impl Receiver {
         answer?
     }
 
-    /// Asks one node after the other, so that an echo uses up only one of several equal expectations.
+    /// Removes echoes. The nodes are asked in sequence, so that an echo consumes only one of several identical expected
+    /// echoes.
     pub async fn drop_echoes(&self, messages: &mut Vec<Message>) {
         let remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
             let (before, mut is_echo) = (messages.len(), answer.into_iter().flatten());
@@ -126,23 +132,23 @@ impl Receiver {
             self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
         };
         let claim_own = |own: &Arc<OwnEchoes>| {
-            let all = messages.iter().zip(self.claim(messages).echoes);
-            all.map(|(message, fingerprint)| own.claim(echo_of(message, fingerprint))).collect()
+            let all = messages.iter().zip(self.build_echo_claim(messages).echoes);
+            all.map(|(message, fingerprint)| own.take_if_echo(own_echo_hash(message, fingerprint))).collect()
         };
         let answer = self.own_echoes.as_ref().map(claim_own);
         remove(messages, answer);
-        let answer = self.claim(messages).answer();
+        let answer = self.build_echo_claim(messages).answer();
         remove(messages, answer);
         let peers = self.peers.lock().clone();
         for (peer, from) in peers {
             if !messages.is_empty() && from <= Instant::now() {
-                let answer = self.ask(&peer, &self.claim(messages)).await;
+                let answer = self.ask_peer_for_echoes(&peer, &self.build_echo_claim(messages)).await;
                 remove(messages, answer);
             }
         }
     }
 
-    /// The log gets ever fewer of them.
+    /// Counts a dropped message. Logs it only when the total is a power of two.
     fn count_failed(&self, why: &str) {
         let total = self.counters.failed.fetch_add(1, Ordering::Relaxed) + 1;
         if total.is_power_of_two() {
@@ -153,12 +159,12 @@ impl Receiver {
     pub fn mount_and_mark(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
         let topic =
             &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
-        let publisher = mark::publisher(self.broker, &self.name, message.topic);
+        let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
         Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
 }
 
-impl Consumer for Receiver {
+impl Consumer for BridgeReceiver {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.drop_echoes(&mut messages).await;
@@ -167,8 +173,8 @@ impl Consumer for Receiver {
                 .into_iter()
                 .filter_map(|message| self.mount_and_mark(&message.view()).map_err(report).ok())
                 .collect();
-            let messages = publishable(&self.node, &messages, |why| self.count_failed(&why));
-            publish_safely(&self.node, &self.publisher, &messages).await;
+            let messages = filter_publishable(&self.node, &messages, |why| self.count_failed(&why));
+            publish_until_confirmed(&self.node, &self.publisher, &messages).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
         })
     }

@@ -16,10 +16,10 @@ use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_fi
 const DISK_BYTES_DEFAULT: u64 = 2 << 30;
 
 #[derive(Clone)]
-pub struct Setup {
+pub struct BridgeSetup {
     pub(super) name: String,
     pub(super) address: String,
-    /// See [`Address::key`].
+    /// The key that identifies the remote broker. See [`Address::key`].
     pub(super) broker: u64,
     pub(super) server: Server,
     pub(super) options: Options,
@@ -33,8 +33,8 @@ pub struct Setup {
     queue_dir: Option<PathBuf>,
 }
 
-impl Setup {
-    pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<Setup, String> {
+impl BridgeSetup {
+    pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<BridgeSetup, String> {
         let address = Address::parse(&bridge.address)?;
         let options = Options {
             version: [Version::V31, Version::V5]
@@ -56,7 +56,7 @@ impl Setup {
             reconnect_max: bridge.reconnect_interval,
         };
         options.check()?;
-        let mut setup = Setup {
+        let mut setup = BridgeSetup {
             name: bridge.name.clone(),
             address: address.0.to_string(),
             broker: address.key(),
@@ -92,14 +92,14 @@ impl Setup {
             // A shared subscription must not have this option. [MQTT-3.8.3-4]
             no_local: !matches!(parse_filter(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
-            // Retained messages come before the backlog leaves, and would replace newer ones.
+            // Retained messages would arrive before the queued messages are sent, and would replace newer retained messages.
             retain_handling: mqtt::packet::RetainHandling::IfNew,
         };
         self.subscriptions.insert(filter.to_owned(), options);
         Ok(())
     }
 
-    /// EMQ X 4.4 has its files in a directory with the name of the node.
+    /// Warns if queue files of EMQ X 4.4 still hold messages. 4.4 keeps them in a subdirectory with the name of the node.
     pub(super) fn warn_of_old_queue(&self) {
         let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
         let mut files = self
@@ -122,18 +122,18 @@ impl Setup {
 }
 
 fn queue_options(bridge: &config::Bridge) -> QueueOptions {
-    // Batches form while the last one is in flight, so a single message does not wait.
+    // A batch fills while the previous batch is in flight, so a single message does not have to wait.
     let usual = QueueOptions { batch_size: BATCH_MAX, batch_time: Duration::ZERO, ..QueueOptions::default() };
     let bytes_max = bridge.queue_bytes_max.unwrap_or(DISK_BYTES_DEFAULT);
     match &bridge.queue_dir {
         _ if bridge.is_at_least_once => QueueOptions { storage: Storage::Replicated, bytes_max, ..usual },
-        // Files often have the same line for all bridges.
+        // Configuration files often give all bridges the same directory, so each bridge gets a subdirectory.
         Some(dir) => QueueOptions {
             storage: Storage::Directory(dir.join(format!("bridge-{}", bridge.name))),
             bytes_max,
             ..usual
         },
-        // 4.4 applies the size only to a disk, and its file has 5GB.
+        // EMQ X 4.4 applies this size only to a disk queue, and its configuration file sets 5GB, so it is capped for memory.
         None => QueueOptions { bytes_max: bytes_max.min(usual.bytes_max), ..usual },
     }
 }

@@ -43,16 +43,16 @@ pub struct BridgeSubscription {
     pub qos: u8,
 }
 
-/// Changes of topics last until the plugin is reloaded.
+/// A command that changes a bridge at run time. Changes of topics last until the plugin is reloaded.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum BridgeChange {
     Start,
     Stop,
     AddForward(String),
     DeleteForward(String),
     AddSubscription(BridgeSubscription),
     DeleteSubscription(String),
-    /// Only release 0.3 asks for this change and the next one.
+    /// Only nodes of release 0.3 send `ResendDeadLetters` and `DeleteDeadLetters`.
     ResendDeadLetters,
     DeleteDeadLetters,
 }
@@ -63,7 +63,7 @@ pub enum ChangeError {
     Failed(String),
 }
 
-/// The messages of all bridges of a node.
+/// The message counters of all bridges of a node.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub queued: AtomicU64,
@@ -74,8 +74,8 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub fn named(&self) -> Vec<(String, u64)> {
-        // In 4.4 `received` counts the messages that a bridge gets from its own broker.
+    pub fn named_values(&self) -> Vec<(String, u64)> {
+        // In EMQ X 4.4, `received` counts the messages that a bridge gets from the local broker.
         let all = [
             ("received", &self.queued),
             ("sent", &*self.sent),

@@ -1,4 +1,4 @@
-//! The alarms and log lines of a queue. Their number depends on the time, not on the number of records.
+//! The alarms and log messages of a queue. They are rate-limited by time, however many records fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,36 +9,36 @@ use serde_json::{Value, json};
 
 use crate::fault_kind::FaultKind;
 
-/// `buffer_high` begins and ends at these shares of the limit.
+/// The alarm `buffer_high` is raised above the first of these fill levels, and cleared below the second.
 const HIGH_PERCENT: u64 = 80;
 const LOW_PERCENT: u64 = 60;
-/// `buffer_dropping` ends so long after the last drop.
+/// The alarm `buffer_dropping` is cleared this long after the last dropped record.
 const DROPPING_MS: u64 = 15_000;
-/// `receiver_failing` begins when all attempts have failed for so long.
+/// The alarm `receiver_failing` is raised when all send attempts have failed for this long.
 const FAILING_MS: u64 = 15_000;
-/// `buffer_late` begins at this wait, and ends below half of it.
+/// The alarm `buffer_late` is raised when the oldest record has waited this long, and cleared below half of this time.
 const LATE_MS: u64 = 60_000;
 const LOG_EVERY_MS: u64 = 60_000;
 
 /// Activates or updates an alarm with its details and message, or deactivates it.
 pub(crate) type SetAlarm = Arc<dyn Fn(&str, Option<(Value, String)>) + Send + Sync>;
 
-/// The action that a queue belongs to, for the texts of alarms. Their names keep the name of the queue, on which monitoring relies.
+/// The action that owns a queue, as shown in alarm texts. Alarm names still use the queue name, on which monitoring relies.
 #[derive(Clone, Debug)]
-pub struct Subject {
+pub struct AlarmSubject {
     /// The id of the rule.
     pub rule: String,
-    /// The action and its rule in the words of their author.
+    /// A readable name of the action and its rule, made from the names that the user has given them.
     pub title: String,
 }
 
-/// The state of a queue at one time.
+/// A snapshot of the state of a queue, from which its alarms are computed.
 #[derive(Clone, Default)]
-pub(super) struct Sample {
+pub(super) struct QueueSnapshot {
     pub bytes: u64,
     pub bytes_max: u64,
     pub queued: u64,
-    /// The age of the oldest record, and the part of it that is intended.
+    /// The age of the oldest record. Up to `batch_time` of this age is an intended delay.
     pub oldest_ms: u64,
     pub batch_time: Duration,
     pub dead_letters: u64,
@@ -54,15 +54,15 @@ pub(super) struct Sample {
 
 pub(super) struct Alarms {
     name: String,
-    /// It changes with the rule.
-    subject: Box<dyn Fn() -> Option<Subject> + Send + Sync>,
+    /// Returns the current subject of the alarms, which changes when the rule is updated.
+    subject: Box<dyn Fn() -> Option<AlarmSubject> + Send + Sync>,
     set_alarm: SetAlarm,
     active: BTreeSet<&'static str>,
-    /// The drops at the last sample, and before the present alarm.
+    /// The number of dropped records at the last update, and (`dropped_earlier`) before the current alarm was raised.
     dropped: u64,
     dropped_earlier: u64,
     dropping_until: Now,
-    /// The rejections and retries that the log has reported.
+    /// The numbers of rejected and of retried records that have already been logged.
     logged: (u64, u64),
     next_log: Now,
 }
@@ -82,7 +82,7 @@ impl Alarms {
         }
     }
 
-    pub fn about(self, subject: impl Fn() -> Option<Subject> + Send + Sync + 'static) -> Alarms {
+    pub fn with_subject(self, subject: impl Fn() -> Option<AlarmSubject> + Send + Sync + 'static) -> Alarms {
         Alarms { subject: Box::new(subject), ..self }
     }
 
@@ -90,8 +90,8 @@ impl Alarms {
         (self.subject)().map_or_else(|| self.name.clone(), |subject| subject.title)
     }
 
-    pub fn update(&mut self, sample: &Sample, now: Now) {
-        let Sample { bytes, bytes_max, drop_cause, last_error, .. } = sample;
+    pub fn update(&mut self, sample: &QueueSnapshot, now: Now) {
+        let QueueSnapshot { bytes, bytes_max, drop_cause, last_error, .. } = sample;
         let (name, title) = (self.name.clone(), self.title());
 
         let percent = bytes * 100 / bytes_max.max(&1);
@@ -102,7 +102,7 @@ impl Alarms {
                 format!("The buffer of {title} is {percent} % full"),
             )
         };
-        self.set("buffer_high", (percent >= threshold).then(high));
+        self.set_or_clear("buffer_high", (percent >= threshold).then(high));
 
         if now >= self.dropping_until {
             self.dropped_earlier = self.dropped;
@@ -117,15 +117,15 @@ impl Alarms {
                 format!("{title} has dropped {count} records: {drop_cause}"),
             )
         };
-        self.set("buffer_dropping", (count > 0).then(dropping));
+        self.set_or_clear("buffer_dropping", (count > 0).then(dropping));
 
         let failing = |_| {
             (
-                json!({ "buffer": name, "error": last_error, "fault": FaultKind::of(last_error) }),
+                json!({ "buffer": name, "error": last_error, "fault": FaultKind::from_error_text(last_error) }),
                 format!("The receiver of {title} takes no records: {last_error}"),
             )
         };
-        self.set(
+        self.set_or_clear(
             "receiver_failing",
             sample.failing_since.filter(|since| now.since(*since) >= FAILING_MS).map(failing),
         );
@@ -136,13 +136,13 @@ impl Alarms {
                 format!("The buffer of {title} cannot use its disk: {error}"),
             )
         };
-        self.set("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
+        self.set_or_clear("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
         self.update_backlog(sample);
-        self.log(sample, now);
+        self.log_failures(sample, now);
     }
 
-    fn update_backlog(&mut self, sample: &Sample) {
-        let Sample { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
+    fn update_backlog(&mut self, sample: &QueueSnapshot) {
+        let QueueSnapshot { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
         let (name, title) = (self.name.clone(), self.title());
 
         let threshold = if self.active.contains("buffer_late") { LATE_MS / 2 } else { LATE_MS };
@@ -152,7 +152,10 @@ impl Alarms {
                 format!("{title} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
             )
         };
-        self.set("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
+        self.set_or_clear(
+            "buffer_late",
+            (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late),
+        );
 
         let refused = || {
             (
@@ -160,7 +163,7 @@ impl Alarms {
                 format!("{title} has {dead_letters} dead letters"),
             )
         };
-        self.set("dead_letters", (*dead_letters > 0).then(refused));
+        self.set_or_clear("dead_letters", (*dead_letters > 0).then(refused));
 
         let keys = sample.refused_keys;
         let full = || {
@@ -171,10 +174,10 @@ impl Alarms {
                 ),
             )
         };
-        self.set("dead_letters_full", (keys > 0).then(full));
+        self.set_or_clear("dead_letters_full", (keys > 0).then(full));
     }
 
-    fn log(&mut self, sample: &Sample, now: Now) {
+    fn log_failures(&mut self, sample: &QueueSnapshot, now: Now) {
         if sample.rejected < self.logged.0 || sample.retried < self.logged.1 {
             // The metrics were reset.
             self.logged = (0, 0);
@@ -192,7 +195,7 @@ impl Alarms {
         }
     }
 
-    fn set(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
+    fn set_or_clear(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
         if let Some((details, _)) = &mut facts
             && let Some(subject) = (self.subject)()
         {
@@ -208,8 +211,8 @@ impl Alarms {
         !self.active.is_empty()
     }
 
-    pub fn end_all(&mut self) {
-        self.active.clone().into_iter().for_each(|kind| self.set(kind, None));
+    pub fn clear_all(&mut self) {
+        self.active.clone().into_iter().for_each(|kind| self.set_or_clear(kind, None));
     }
 }
 
@@ -226,7 +229,10 @@ mod tests {
             (130_000, 0, &["buffer_late"]),
             (129_000, 0, &[]),
         ] {
-            alarms.update(&Sample { oldest_ms, batch_time, dead_letters, ..Sample::default() }, Now(0));
+            alarms.update(
+                &QueueSnapshot { oldest_ms, batch_time, dead_letters, ..QueueSnapshot::default() },
+                Now(0),
+            );
             assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "{oldest_ms} ms");
         }
     }
@@ -242,7 +248,7 @@ mod tests {
             (30, 59, 4, None, &[]),
         ] {
             alarms.update(
-                &Sample { bytes, bytes_max: 100, dropped, failing_since, ..Sample::default() },
+                &QueueSnapshot { bytes, bytes_max: 100, dropped, failing_since, ..QueueSnapshot::default() },
                 Now(second * 1_000),
             );
             assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "second {second}");

@@ -1,4 +1,4 @@
-//! The batches of a queue that are on their way.
+//! The batches of a queue that are in flight to its sink.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,19 +14,19 @@ use pipeline::{Batch, Outcome};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::sink::{Probed, Sink};
+use super::sink::{ProbeResult, Sink};
 
-/// A probe may wait for a connection that never becomes free.
+/// Timeout of a sink probe, which could otherwise wait forever for a free connection.
 const PROBE_LIMIT: Duration = Duration::from_secs(15);
 
-pub(super) struct Attempts {
+pub(super) struct SendAttempts {
     running: FuturesUnordered<BoxFuture<'static, (Batch, Vec<Outcome>)>>,
     cancel: watch::Sender<()>,
 }
 
-impl Attempts {
-    pub fn new() -> Attempts {
-        Attempts { running: FuturesUnordered::new(), cancel: watch::Sender::new(()) }
+impl SendAttempts {
+    pub fn new() -> SendAttempts {
+        SendAttempts { running: FuturesUnordered::new(), cancel: watch::Sender::new(()) }
     }
 
     pub fn start(&mut self, sink: &Arc<dyn Sink>, batch: Batch) {
@@ -37,12 +37,12 @@ impl Attempts {
         self.running.is_empty()
     }
 
-    /// Waits for the end of an attempt, if there is any.
+    /// Waits until a send attempt finishes. Returns `None` if no attempt is running.
     pub async fn next(&mut self) -> Option<(Batch, Vec<Outcome>)> {
         self.running.next().await
     }
 
-    /// Lets the running attempts end at once.
+    /// Cancels all running attempts. Their records get the outcome `Retry`.
     pub fn cancel(&self) {
         self.cancel.send_replace(());
     }
@@ -56,7 +56,7 @@ async fn attempt(
 ) -> (Batch, Vec<Outcome>) {
     let all = |outcome| vec![outcome; batch.records.len()];
     let outcomes = {
-        let mut sending = pin!(send(&*sink, &batch));
+        let mut sending = pin!(send_or_probe(&*sink, &batch));
         let guarded = poll_fn(|context| {
             let polled = catch_unwind(AssertUnwindSafe(|| sending.as_mut().poll(context)));
             polled.unwrap_or_else(|_| Poll::Ready(all(Outcome::Failed("internal error, see the log".into()))))
@@ -70,15 +70,15 @@ async fn attempt(
     (batch, outcomes)
 }
 
-async fn send(sink: &dyn Sink, batch: &Batch) -> Vec<Outcome> {
+async fn send_or_probe(sink: &dyn Sink, batch: &Batch) -> Vec<Outcome> {
     if !batch.is_probe() {
         return sink.send(batch.lane, &batch.records).await;
     }
     let verdict =
         timeout(PROBE_LIMIT, sink.probe()).await.unwrap_or_else(|_| Err("no answer in time".into()));
     vec![match verdict.inspect_err(|error| tracing::debug!(error, "A receiver has failed its probe")) {
-        Ok(Probed::Writes) => Outcome::Delivered,
-        Ok(Probed::Answers) => Outcome::Skipped,
+        Ok(ProbeResult::Writes) => Outcome::Delivered,
+        Ok(ProbeResult::Answers) => Outcome::Skipped,
         Err(why) => Outcome::Retry(why),
     }]
 }

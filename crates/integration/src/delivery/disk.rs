@@ -1,6 +1,7 @@
 //! The disk buffer of a queue. All its work runs as jobs on other threads, one at a time, so a slow disk delays only this queue.
 //!
-//! A stored record is its key (8 bytes), its creation (8), the length of its data (8), the data and the fallback; numbers are big endian.
+//! A stored record has its key, creation time and data length (8 bytes each, big endian), then its data and its fallback
+//! data.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -13,29 +14,29 @@ use pipeline::{BUFFER_FULL, Pipeline, Record};
 use store::spool::Spool;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::options::{Setup, UNWRITTEN_BYTES_MAX};
+use super::options::{QueueSetup, UNWRITTEN_BYTES_MAX};
 
 pub(super) struct DiskBuffer {
     pub directory: PathBuf,
     spool: Arc<Mutex<Spool>>,
 }
 
-/// The steps of a job, in their order.
+/// The work for one run on the disk thread. The fields are in the order in which they are processed.
 #[derive(Default)]
-pub(super) struct Job {
+pub(super) struct DiskJob {
     pub finished: Vec<u64>,
     pub new: Vec<Record>,
-    /// Bytes of memory to fill with the next records.
+    /// Number of bytes of memory that the job may fill with the next records from disk.
     pub room: u64,
     pub syncs: bool,
 }
 
-/// The result of a job.
+/// The result of a disk job.
 #[derive(Default)]
-pub(super) struct Report {
-    /// Records with their numbers.
+pub(super) struct DiskJobReport {
+    /// The records read from disk, each with its sequence number.
     pub read: Vec<(u64, Record)>,
-    /// Records with lower numbers are no longer on disk.
+    /// The sequence number of the oldest record that is still on disk.
     pub first: u64,
     pub unread: u64,
     pub bytes: u64,
@@ -54,38 +55,38 @@ impl DiskBuffer {
                 Err(why) => Err(format!("{}: {why}", directory.display())),
             }
         });
-        joined(opening).await
+        await_job(opening).await
     }
 
-    pub fn start(&self, job: Job, setup: &Arc<Setup>) -> JoinHandle<Report> {
+    pub fn spawn_job(&self, job: DiskJob, setup: &Arc<QueueSetup>) -> JoinHandle<DiskJobReport> {
         let (spool, directory, setup) = (self.spool.clone(), self.directory.clone(), setup.clone());
         spawn_blocking(move || {
-            let mut report = Report::default();
+            let mut report = DiskJobReport::default();
             let done = job.run(&mut spool.lock(), &setup, &mut report);
-            Report { fault: done.err().map(|why| format!("{}: {why}", directory.display())), ..report }
+            DiskJobReport { fault: done.err().map(|why| format!("{}: {why}", directory.display())), ..report }
         })
     }
 
-    /// Removes the files.
+    /// Deletes the files of the disk buffer.
     pub async fn remove(self) {
         let DiskBuffer { directory, spool } = self;
-        if let Err(error) = joined(spawn_blocking(move || spool.lock().remove())).await {
+        if let Err(error) = await_job(spawn_blocking(move || spool.lock().remove())).await {
             tracing::warn!(directory = %directory.display(), %error, "The files of a buffer cannot be removed");
         }
     }
 }
 
-pub(super) async fn joined<T>(job: impl Future<Output = Result<T, tokio::task::JoinError>>) -> T {
+pub(super) async fn await_job<T>(job: impl Future<Output = Result<T, tokio::task::JoinError>>) -> T {
     job.await.expect("a job of a disk buffer does not panic")
 }
 
-impl Job {
-    fn run(self, spool: &mut Spool, setup: &Setup, report: &mut Report) -> io::Result<()> {
+impl DiskJob {
+    fn run(self, spool: &mut Spool, setup: &QueueSetup, report: &mut DiskJobReport) -> io::Result<()> {
         spool.bytes_max = setup.options.bytes_max;
         self.finished.iter().for_each(|number| spool.finish(*number));
         let mut drop_record = |record: &Record, cause| {
             (report.dropped, report.drop_cause) = (report.dropped + 1, Some(cause));
-            setup.fail(record, cause);
+            setup.report_failure(record, cause);
         };
         let written = append(spool, self.new, &mut drop_record);
         let evicted = spool.evict(|bytes| drop_record(&decode(bytes).unwrap_or_default(), BUFFER_FULL));
@@ -95,13 +96,14 @@ impl Job {
             report.dropped += std::mem::take(&mut spool.damaged);
             report.drop_cause = Some("a file of the buffer is damaged");
         }
-        (report.first, report.unread, report.bytes) = (spool.first(), spool.unread(), spool.used_bytes());
+        (report.first, report.unread, report.bytes) =
+            (spool.first_record_number(), spool.unread_count(), spool.used_bytes());
         (report.is_synced, report.has_read_failed) = (spool.is_synced(), read.is_err());
         written.and(evicted).and(read).and(synced)
     }
 }
 
-/// Records that the disk refuses stay in memory and are delivered from there, up to a limit.
+/// Appends records to the disk buffer. If writing fails, they stay in memory up to a limit, and are delivered from there.
 fn append(
     spool: &mut Spool,
     records: Vec<Record>,
@@ -115,12 +117,12 @@ fn append(
         }
         if unwritten >= UNWRITTEN_BYTES_MAX {
             drop_record(&record, "the disk cannot be written");
-        } else if record.weight() > spool.bytes_max {
+        } else if record.memory_bytes() > spool.bytes_max {
             drop_record(&record, "the record is larger than the buffer");
         } else {
             let head = [record.key, record.created.0, record.data.len() as u64].map(u64::to_be_bytes);
             spool.append(&[head.as_flattened(), &record.data, &record.fallback]);
-            unwritten += record.weight();
+            unwritten += record.memory_bytes();
         }
     }
     spool.write()
@@ -128,9 +130,10 @@ fn append(
 
 fn read(spool: &mut Spool, mut room: u64, out: &mut Vec<(u64, Record)>) -> io::Result<()> {
     spool.read(|number, bytes| {
-        // The checksum holds, so only a foreign writer can have made other bytes. The sink rejects an empty record.
+        // The checksum is valid, so decoding fails only for bytes from another program. The sink then rejects the empty
+        // record.
         let record = decode(bytes).unwrap_or_default();
-        room = room.saturating_sub(Pipeline::room_for(&record));
+        room = room.saturating_sub(Pipeline::bytes_needed_for(&record));
         out.push((number, record));
         if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })

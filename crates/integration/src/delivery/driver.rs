@@ -1,4 +1,4 @@
-//! The task of one queue. It moves records between inbox, disk buffer, machine and sink.
+//! The task of one queue. It moves records between the inbox, the disk buffer, the pipeline state machine and the sink.
 
 use std::borrow::Cow;
 use std::mem::take;
@@ -14,31 +14,31 @@ use platform::abort_on_panic::AbortOnPanic;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::alarms::{Alarms, Sample};
-use super::attempts::Attempts;
-use super::disk::{DiskBuffer, Job, Report, joined};
-use super::holds::Holds;
+use super::alarms::{Alarms, QueueSnapshot};
+use super::attempts::SendAttempts;
+use super::disk::{DiskBuffer, DiskJob, DiskJobReport, await_job};
+use super::holds::DelayedAcks;
 use super::metrics::age_ms;
-use super::options::{READ_BYTES_MIN, Setup, WINDOW_BYTES};
-use super::queue::{CLOSED, Phase, Shared, State};
+use super::options::{QueueSetup, READ_BYTES_MIN, WINDOW_BYTES};
+use super::queue::{CLOSED, Phase, QueueState, SharedQueue};
 
-/// Time for which a closed queue goes on sending.
+/// Time for which a queue keeps sending its remaining records after it is closed.
 pub(super) const CLOSE_MS: u64 = 5_000;
-/// Interval of syncs and of the checks for alarms, while there is something to do.
+/// Interval of disk syncs and alarm checks, while the queue has records or active alarms.
 const TICK_MS: u64 = 1_000;
-/// Time until a directory that could not be opened is tried again.
+/// Delay before the next attempt to open a buffer directory after a failure.
 const REOPEN_MS: u64 = 5_000;
 
 pub(super) struct Driver {
-    shared: Arc<Shared>,
-    setup: Arc<Setup>,
+    shared: Arc<SharedQueue>,
+    setup: Arc<QueueSetup>,
     started: Instant,
     effects: Effects,
-    attempts: Attempts,
-    holds: Holds,
-    /// For the next record of a buffer in memory. A disk buffer numbers its records itself.
+    attempts: SendAttempts,
+    holds: DelayedAcks,
+    /// The sequence number for the next record of a memory buffer. A disk buffer numbers its records itself.
     next_number: u64,
-    disk: Option<Disk>,
+    disk: Option<DiskState>,
     disk_fault: Option<String>,
     reopen_at: Now,
     fetch_at: Option<Now>,
@@ -48,37 +48,43 @@ pub(super) struct Driver {
     alarms: Alarms,
 }
 
-struct Disk {
+struct DiskState {
     buffer: DiskBuffer,
-    running: Option<JoinHandle<Report>>,
-    /// The work that has come up since the last job began.
-    next: Job,
+    running: Option<JoinHandle<DiskJobReport>>,
+    /// The work for the next disk job, collected since the last job started.
+    next: DiskJob,
     is_synced: bool,
     has_read_failed: bool,
 }
 
-impl Disk {
-    fn new(buffer: DiskBuffer) -> Disk {
-        Disk { buffer, running: None, next: Job::default(), is_synced: false, has_read_failed: false }
+impl DiskState {
+    fn new(buffer: DiskBuffer) -> DiskState {
+        DiskState {
+            buffer,
+            running: None,
+            next: DiskJob::default(),
+            is_synced: false,
+            has_read_failed: false,
+        }
     }
 }
 
-/// The step after a turn.
-enum Next {
+/// The action that the driver takes after an iteration of its loop.
+enum NextAction {
     Wait(Option<Now>),
     ChangeStorage,
     End,
 }
 
 impl Driver {
-    pub fn new(shared: Arc<Shared>, alarms: Alarms) -> Driver {
+    pub fn new(shared: Arc<SharedQueue>, alarms: Alarms) -> Driver {
         Driver {
             setup: shared.setup(),
             shared,
             started: Instant::now(),
             effects: Effects::default(),
-            attempts: Attempts::new(),
-            holds: Holds::default(),
+            attempts: SendAttempts::new(),
+            holds: DelayedAcks::default(),
             next_number: 0,
             disk: None,
             disk_fault: None,
@@ -95,29 +101,29 @@ impl Driver {
         let _guard = AbortOnPanic;
         let mut timer = pin!(sleep_until(self.started));
         self.with_state(Driver::configure);
-        // The buffer may have been on disk in the last run.
+        // The buffer may have been on disk before the node restarted.
         if self.setup.directory.is_none() && self.shared.own_directory.exists() {
             let opening = DiskBuffer::open(self.shared.own_directory.clone(), self.setup.options.bytes_max);
-            self.disk = opening.await.ok().map(Disk::new);
+            self.disk = opening.await.ok().map(DiskState::new);
         }
-        // The files are opened first, so that even a queue that is deleted at once removes them.
+        // Opens the files first, so that they are removed even if the queue is deleted immediately.
         self.change_storage().await;
         loop {
-            let wake_at = match self.with_state(Driver::turn) {
-                Next::Wait(time) => time.map(|time| self.started + Duration::from_millis(time.0)),
-                Next::ChangeStorage => {
+            let wake_at = match self.with_state(Driver::run_iteration) {
+                NextAction::Wait(time) => time.map(|time| self.started + Duration::from_millis(time.0)),
+                NextAction::ChangeStorage => {
                     self.change_storage().await;
                     continue;
                 }
-                Next::End => return self.end().await,
+                NextAction::End => return self.shut_down().await,
             };
             if let Some(time) = wake_at.filter(|time| *time != timer.deadline()) {
                 timer.as_mut().reset(time);
             }
-            let job = self.disk.as_mut().and_then(|disk| disk.running.as_mut()).map(joined);
+            let job = self.disk.as_mut().and_then(|disk| disk.running.as_mut()).map(await_job);
             tokio::select! {
-                Some(ended) = self.attempts.next() => self.complete(ended),
-                Some(report) = OptionFuture::from(job) => self.take_report(report),
+                Some(ended) = self.attempts.next() => self.complete_batch(ended),
+                Some(report) = OptionFuture::from(job) => self.apply_disk_report(report),
                 () = self.shared.wake.notified() => {}
                 () = &mut timer, if wake_at.is_some() => {}
             }
@@ -126,23 +132,23 @@ impl Driver {
         }
     }
 
-    /// Runs a step with the lock, and then the fallbacks without it.
-    fn with_state<T>(&mut self, step: impl FnOnce(&mut Driver, &mut State, Time) -> T) -> T {
+    /// Runs `step` while the state is locked, and then runs the fallbacks of failed records without the lock.
+    fn with_state<T>(&mut self, step: impl FnOnce(&mut Driver, &mut QueueState, Time) -> T) -> T {
         let (shared, _replaced_setup) = (self.shared.clone(), self.setup.clone());
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let result = step(self, &mut shared.state.lock(), time);
         for (record, cause) in take(&mut self.effects.failed) {
-            // The causes of rejections come from the sink, and are not constant.
+            // Only constant causes are reasons for drops. The cause of a rejection is a text from the sink.
             if let Cow::Borrowed(cause) = cause {
                 self.drop_cause = cause;
             }
-            self.setup.fail(&record, &cause);
+            self.setup.report_failure(&record, &cause);
         }
-        self.note_finished();
+        self.forward_finished_to_disk();
         result
     }
 
-    fn note_finished(&mut self) {
+    fn forward_finished_to_disk(&mut self) {
         match &mut self.disk {
             Some(disk) => disk.next.finished.append(&mut self.effects.finished),
             None => self.effects.finished.clear(),
@@ -150,7 +156,7 @@ impl Driver {
         self.effects.finished.shrink_to(1_024);
     }
 
-    fn turn(&mut self, state: &mut State, time: Time) -> Next {
+    fn run_iteration(&mut self, state: &mut QueueState, time: Time) -> NextAction {
         let (setup, is_closing) = (self.shared.setup(), state.phase != Phase::Open);
         if !Arc::ptr_eq(&setup, &self.setup) || is_closing != self.close_at.is_some() {
             (self.setup, self.reopen_at) = (setup, time.now);
@@ -158,23 +164,24 @@ impl Driver {
             self.configure(state, time);
         }
         self.tick(state, time.now);
-        // The storage changes when no batch and no job is under way, so none begins meanwhile.
-        let is_moving = self.is_misplaced() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
+        // The storage can change only while no batch and no disk job is running, so no new ones are started until then.
+        let is_moving =
+            self.needs_storage_change() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
         if is_moving && self.attempts.is_empty() && !self.has_job() {
             state.is_loaded = false;
-            return Next::ChangeStorage;
+            return NextAction::ChangeStorage;
         }
-        if self.has_ended(state, time.now) {
+        if self.is_ready_to_end(state, time.now) {
             state.phase = state.phase.max(if state.is_doomed { Phase::Deleted } else { Phase::Closed });
-            return Next::End;
+            return NextAction::End;
         }
-        self.fetch(state, time);
+        self.fetch_from_inbox(state, time);
         let may_send = !is_moving && (is_closing || !self.shared.is_paused());
         if (self.disk.is_none() || state.is_doomed)
             && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
         {
-            // The records would be lost with the memory.
-            state.machine.turns.give_up();
+            // Stops waiting for earlier events in other buffers, because the records would be lost when the queue closes.
+            state.machine.turns.stop_waiting();
         }
         if may_send {
             state.machine.set_limits(self.setup.limits());
@@ -184,24 +191,24 @@ impl Driver {
             self.attempts.start(&self.setup.sink, batch);
         }
         state.is_loaded = true;
-        self.setup.seek_turns(&state.machine);
+        self.setup.wake_gate_if_needed(&state.machine);
         self.start_job(state);
         self.arm_inbox(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
         let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
-        Next::Wait(
+        NextAction::Wait(
             [machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min(),
         )
     }
 
-    fn configure(&mut self, state: &mut State, time: Time) {
-        let mut options = self.setup.machine_options();
+    fn configure(&mut self, state: &mut QueueState, time: Time) {
+        let mut options = self.setup.pipeline_options();
         if self.disk.is_some() {
             options.capacity = Capacity::Window(WINDOW_BYTES);
         } else if self.setup.directory.is_none() {
             self.disk_fault = None;
         } else if self.disk_fault.is_none() {
-            // The records are about to move to the disk, so none has to go for the limit of the memory.
+            // The records are about to move to disk, so the memory limit must not drop any of them.
             options.capacity = Capacity::Buffer(self.setup.memory_max().max(state.machine.bytes()));
         }
         if self.close_at.is_some() {
@@ -210,7 +217,7 @@ impl Driver {
         state.machine.configure(options, time, &mut self.effects);
     }
 
-    fn is_misplaced(&self) -> bool {
+    fn needs_storage_change(&self) -> bool {
         self.disk.as_ref().map(|disk| &disk.buffer.directory) != self.setup.directory.as_ref()
     }
 
@@ -218,11 +225,11 @@ impl Driver {
         self.disk.as_ref().is_some_and(|disk| disk.running.is_some())
     }
 
-    fn has_ended(&self, state: &State, now: Now) -> bool {
+    fn is_ready_to_end(&self, state: &QueueState, now: Now) -> bool {
         let Some(close_at) = self.close_at else { return false };
         let is_empty =
             state.machine.queued() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
-        // Records on disk need not wait for a receiver that is away.
+        // If the records are safe on disk, closing does not wait for a failing receiver.
         let is_stored =
             self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
         state.phase == Phase::Deleted
@@ -231,8 +238,8 @@ impl Driver {
             || (is_stored && state.machine.failing_since().is_some())
     }
 
-    /// Takes the records of the inbox. They stay there, within its limit, while the disk is busy.
-    fn fetch(&mut self, state: &mut State, time: Time) {
+    /// Takes the records from the inbox. While a disk job runs, they stay in the inbox, up to its size limit.
+    fn fetch_from_inbox(&mut self, state: &mut QueueState, time: Time) {
         self.fetch_at.take_if(|at| *at <= time.now);
         let mut inbox = self.shared.inbox.lock();
         state.machine.stats.dropped += take(&mut inbox.dropped);
@@ -244,13 +251,13 @@ impl Driver {
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes() + inbox.bytes);
         let records = inbox.take();
         drop(inbox);
-        let interval = self.setup.fetch_ms();
+        let interval = self.setup.fetch_interval_ms();
         self.fetch_at = self.fetch_at.or((interval > 0).then(|| time.now.plus(interval)));
         self.tick_at.get_or_insert(time.now.plus(TICK_MS));
         self.store(records, state, time);
     }
 
-    fn store(&mut self, mut records: Vec<Record>, state: &mut State, time: Time) {
+    fn store(&mut self, mut records: Vec<Record>, state: &mut QueueState, time: Time) {
         if let Some(disk) = &mut self.disk {
             state.unread += records.len() as u64;
             return disk.next.new.append(&mut records);
@@ -261,8 +268,8 @@ impl Driver {
         }
     }
 
-    /// Tells the inbox its limit, and when to wake the driver.
-    fn arm_inbox(&self, state: &State) {
+    /// Sets the size limit of the inbox, and the number of records at which the inbox wakes the driver.
+    fn arm_inbox(&self, state: &QueueState) {
         let mut inbox = self.shared.inbox.lock();
         let count = if self.fetch_at.is_some() { self.setup.options.batch_size.max(1) } else { 1 };
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes());
@@ -272,31 +279,31 @@ impl Driver {
         }
     }
 
-    fn complete(&mut self, (batch, outcomes): (Batch, Vec<Outcome>)) {
+    fn complete_batch(&mut self, (batch, outcomes): (Batch, Vec<Outcome>)) {
         self.with_state(|driver, state, time| {
             state.machine.complete(batch, outcomes, time, &mut driver.effects)
         });
     }
 
-    fn start_job(&mut self, state: &State) {
-        self.note_finished();
+    fn start_job(&mut self, state: &QueueState) {
+        self.forward_finished_to_disk();
         let Some(disk) = self.disk.as_mut().filter(|disk| disk.running.is_none()) else { return };
-        let room = state.machine.room();
+        let room = state.machine.free_window_bytes();
         disk.next.room = if state.unread > 0 && room >= READ_BYTES_MIN { room } else { 0 };
-        // A failed read is repeated with the next sync.
+        // A failed read is retried with the next sync.
         if disk.next.syncs || !disk.next.new.is_empty() || (disk.next.room > 0 && !disk.has_read_failed) {
-            disk.running = Some(disk.buffer.start(take(&mut disk.next), &self.setup));
+            disk.running = Some(disk.buffer.spawn_job(take(&mut disk.next), &self.setup));
         }
     }
 
-    fn take_report(&mut self, report: Report) {
+    fn apply_disk_report(&mut self, report: DiskJobReport) {
         if let Some(disk) = &mut self.disk {
             (disk.running, disk.is_synced, disk.has_read_failed) =
                 (None, report.is_synced, report.has_read_failed);
         }
         self.count_drops(&report);
         if report.fault.is_some() || report.is_synced {
-            self.disk_fault = report.fault.or(self.disk_fault.take().filter(|_| self.is_misplaced()));
+            self.disk_fault = report.fault.or(self.disk_fault.take().filter(|_| self.needs_storage_change()));
         }
         self.with_state(|driver, state, time| {
             (state.unread, state.disk_bytes) = (report.unread, Some(report.bytes));
@@ -307,19 +314,19 @@ impl Driver {
         });
     }
 
-    fn count_drops(&mut self, report: &Report) {
+    fn count_drops(&mut self, report: &DiskJobReport) {
         self.drop_cause = report.drop_cause.unwrap_or(self.drop_cause);
         self.shared.state.lock().machine.stats.dropped += report.dropped;
     }
 
-    /// Asks for a sync and updates the alarms, once a second. An idle queue has no timer.
-    fn tick(&mut self, state: &State, now: Now) {
+    /// Requests a disk sync and updates the alarms, once a second. An idle queue has no timer.
+    fn tick(&mut self, state: &QueueState, now: Now) {
         if now < *self.tick_at.get_or_insert(now.plus(TICK_MS)) {
             return;
         }
         let (machine, stats) = (&state.machine, &state.machine.stats);
         let has_records = machine.queued() + state.unread > 0;
-        let sample = Sample {
+        let sample = QueueSnapshot {
             bytes: state.disk_bytes.unwrap_or(machine.bytes()),
             bytes_max: if self.disk.is_some() {
                 self.setup.options.bytes_max
@@ -327,7 +334,7 @@ impl Driver {
                 self.setup.memory_max()
             },
             queued: machine.queued() + state.unread,
-            oldest_ms: age_ms(machine.oldest()),
+            oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,
             dead_letters: machine.dead_letters().len() as u64,
             refused_keys: 0,
@@ -349,7 +356,7 @@ impl Driver {
         self.tick_at = (has_records || self.alarms.is_any_active()).then(|| now.plus(TICK_MS));
     }
 
-    /// Moves all records to the storage that the options name. They stay where they are if it cannot be opened.
+    /// Moves all records to the configured storage. If that storage cannot be opened, the records stay where they are.
     async fn change_storage(&mut self) {
         let opening =
             self.setup.directory.clone().map(|path| DiskBuffer::open(path, self.setup.options.bytes_max));
@@ -361,7 +368,7 @@ impl Driver {
                 driver.configure(state, time);
             });
         };
-        let old = std::mem::replace(&mut self.disk, buffer.map(Disk::new));
+        let old = std::mem::replace(&mut self.disk, buffer.map(DiskState::new));
         self.with_state(|driver, state, time| {
             let records = state.machine.take_waiting();
             (state.unread, state.disk_bytes) = (0, None);
@@ -371,8 +378,10 @@ impl Driver {
         self.sync().await;
         let Some(old) = old else { return };
         loop {
-            let report =
-                joined(old.buffer.start(Job { room: WINDOW_BYTES, ..Job::default() }, &self.setup)).await;
+            let report = await_job(
+                old.buffer.spawn_job(DiskJob { room: WINDOW_BYTES, ..DiskJob::default() }, &self.setup),
+            )
+            .await;
             self.count_drops(&report);
             let records = report.read.into_iter().map(|(_, record)| record).collect();
             self.with_state(|driver, state, time| driver.store(records, state, time));
@@ -389,21 +398,22 @@ impl Driver {
         }
     }
 
-    /// Writes and syncs the disk buffer, if there is one. No job is running.
+    /// Writes and syncs the disk buffer, if there is one. No disk job may be running when this is called.
     async fn sync(&mut self) {
         if let Some(disk) = &mut self.disk {
-            let job = disk.buffer.start(Job { room: 0, syncs: true, ..take(&mut disk.next) }, &self.setup);
-            self.take_report(joined(job).await);
+            let job =
+                disk.buffer.spawn_job(DiskJob { room: 0, syncs: true, ..take(&mut disk.next) }, &self.setup);
+            self.apply_disk_report(await_job(job).await);
         }
     }
 
-    async fn end(mut self) {
+    async fn shut_down(mut self) {
         self.attempts.cancel();
         while let Some(ended) = self.attempts.next().await {
-            self.complete(ended);
+            self.complete_batch(ended);
         }
         if let Some(job) = self.disk.as_mut().and_then(|disk| disk.running.take()) {
-            self.take_report(joined(job).await);
+            self.apply_disk_report(await_job(job).await);
         }
         let last = self.shared.inbox.lock().close();
         self.with_state(|driver, state, time| driver.store(last, state, time));
@@ -443,12 +453,12 @@ impl Driver {
         if let Some(disk) = self.disk.take().filter(|_| is_deleted) {
             disk.buffer.remove().await;
         }
-        self.alarms.end_all();
+        self.alarms.clear_all();
     }
 }
 
-/// The creation of the oldest record that a `sync` action waits for. None does while the receiver fails.
-fn oldest_unanswered(shared: &Shared, state: &State) -> Option<Epoch> {
+/// The creation time of the oldest record that a `sync` action waits for. `None` while the receiver is failing.
+fn oldest_unanswered(shared: &SharedQueue, state: &QueueState) -> Option<Epoch> {
     let unread = || {
         (state.unread > 0).then_some(Epoch(0)).or(shared
             .inbox
@@ -457,5 +467,5 @@ fn oldest_unanswered(shared: &Shared, state: &State) -> Option<Epoch> {
             .front()
             .map(|record| record.created))
     };
-    state.machine.oldest().or_else(unread).filter(|_| state.machine.failing_since().is_none())
+    state.machine.oldest_created_at().or_else(unread).filter(|_| state.machine.failing_since().is_none())
 }

@@ -1,4 +1,4 @@
-//! The order of a client's events across all buffers of one resource, on all nodes (ADR 0065).
+//! Keeps the events of a client in order across all buffers of one resource, on all nodes (ADR 0065).
 //!
 //! ```text
 //! shard: stamp → buffer → pipeline: held ─ the gate grants its turn ─→ stream → sink
@@ -17,108 +17,110 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use pipeline::{Record, Turns};
+use pipeline::{CrossBufferOrder, Record};
 use platform::abort_on_panic::AbortOnPanic;
 
 use super::options::Storage;
-use super::queue::{Phase, Shared};
+use super::queue::{Phase, SharedQueue};
 pub use firsts::FirstStamps;
 pub(super) use peers::Peers;
-pub use stamps::Dating;
-use stamps::Stamps;
+use stamps::StampGenerator;
+pub use stamps::StampTiming;
 pub(super) use stamps::stamp_of;
-use survey::Survey;
+use survey::LogStampCache;
 
-/// Keys of one pipeline in a round.
+/// Maximum number of order keys of one pipeline that the gate checks in one round.
 const KEYS_MAX: usize = 2_000;
-/// The pause after a round doubles while no record gets its turn.
+/// The pause between rounds of the gate. It doubles while no held record can be released.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The least time between two warnings about a pipeline that goes on holding records.
+/// Minimum time between two warnings about a pipeline that is still holding records back.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
-pub struct Gate {
+pub struct OrderingGate {
     resource: String,
-    /// `None` without a node.
+    /// The access to the peer nodes. `None` in tests that run without a node.
     peers: Option<Arc<Peers>>,
-    /// The queues that have had this gate at some time.
-    queues: Mutex<Vec<Weak<Shared>>>,
-    stamps: Mutex<Stamps>,
-    /// Only the thread `sinks` uses it.
+    /// All queues that use this gate or have used it earlier.
+    queues: Mutex<Vec<Weak<SharedQueue>>>,
+    stamps: Mutex<StampGenerator>,
+    /// Whether the task of the gate is running. Only the thread `sinks` uses this flag.
     is_running: AtomicBool,
 }
 
 /// A queue has one pipeline for the records of this node, and one for those in the Raft log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Side {
+enum PipelineKind {
     Local,
     Log,
 }
 
-/// A pipeline, by the name of its queue.
-type PipelineId = (String, Side);
+/// Identifies a pipeline by the name of its queue and its kind.
+type PipelineId = (String, PipelineKind);
 
-/// The state that the task keeps between its rounds.
+/// The state that the task of the gate keeps between its rounds.
 #[derive(Default)]
-struct Rounds {
-    /// The key at which the next round begins, if the last one has not reached the end.
+struct RoundState {
+    /// For each pipeline, the order key at which the next round continues, if the last round did not reach all keys.
     next_keys: BTreeMap<PipelineId, u64>,
-    surveys: BTreeMap<String, Survey>,
+    surveys: BTreeMap<String, LogStampCache>,
     warned_at: BTreeMap<PipelineId, Instant>,
 }
 
-impl Gate {
-    pub(super) fn new(resource: &str, peers: Option<Arc<Peers>>) -> Gate {
+impl OrderingGate {
+    pub(super) fn new(resource: &str, peers: Option<Arc<Peers>>) -> OrderingGate {
         let (queues, stamps, is_running) = Default::default();
-        Gate { resource: resource.to_owned(), peers, queues, stamps, is_running }
+        OrderingGate { resource: resource.to_owned(), peers, queues, stamps, is_running }
     }
 
-    pub(super) fn add(&self, queue: &Arc<Shared>) {
+    pub(super) fn add_queue(&self, queue: &Arc<SharedQueue>) {
         let mut queues = self.queues.lock();
         queues.retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(queue));
         queues.push(Arc::downgrade(queue));
     }
 
-    /// Stamps a record, and hands it to its buffer. No later stamp reaches a buffer before it.
-    pub fn stamp(&self, record: Record, dating: Dating, push: impl FnOnce(Record)) {
+    /// Gives a record its ordering timestamp and pushes it under one lock, so that no later record reaches a buffer first.
+    pub fn stamp_and_push(&self, record: Record, dating: StampTiming, push: impl FnOnce(Record)) {
         let mut stamps = self.stamps.lock();
         let stamp = stamps.next(record.key, dating);
         push(stamps::with_stamp(record, stamp));
     }
 
-    /// The answer to a peer, which reads the Raft log itself.
+    /// Answers a peer with the oldest unfinished timestamp of each key. The peer reads the records in the Raft log itself.
     pub(super) async fn first_stamps(&self, keys: &BTreeSet<u64>) -> FirstStamps {
-        let mut all = self.in_transit(keys).await;
-        self.members().iter().for_each(|queue| all.merge(local_firsts(queue, keys)));
+        let mut all = self.stamps_in_transit(keys).await;
+        self.attached_queues().iter().for_each(|queue| all.merge(local_first_stamps(queue, keys)));
         all
     }
 
-    /// Starts the task, unless it runs. It ends when no record is held.
-    pub(super) fn wake(self: &Arc<Gate>) {
+    /// Starts the task of the gate unless it is running. The task ends when no record is held back.
+    pub(super) fn wake(self: &Arc<OrderingGate>) {
         if !self.is_running.swap(true, Ordering::Relaxed) {
             tokio::spawn(self.clone().run());
         }
     }
 
-    async fn run(self: Arc<Gate>) {
+    async fn run(self: Arc<OrderingGate>) {
         let _guard = AbortOnPanic;
-        let (mut rounds, mut pause) = (Rounds::default(), PAUSE_MIN);
+        let (mut rounds, mut pause) = (RoundState::default(), PAUSE_MIN);
         loop {
             let began = Instant::now();
-            let Some(has_granted) = self.round(&mut rounds).await else {
+            let Some(has_granted) = self.run_round(&mut rounds).await else {
                 return self.is_running.store(false, Ordering::Relaxed);
             };
-            // Long rounds in vain must not take the time of the other buffers and of the replica.
+            // Pauses longer after slow rounds that release nothing, to leave CPU time for the other buffers and the replica.
             pause = if has_granted { PAUSE_MIN } else { (2 * pause).max(4 * began.elapsed()).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Returns whether some record has got its turn, or `None` if none is held.
-    async fn round(&self, rounds: &mut Rounds) -> Option<bool> {
-        let members = self.members();
-        // The held records come first: all that precede them have reached their buffers by then.
-        let pipelines = members.iter().flat_map(|queue| [Side::Local, Side::Log].map(|side| (queue, side)));
+    /// Releases the held records that are next in order. Returns whether any was released, or `None` if no record is held.
+    async fn run_round(&self, rounds: &mut RoundState) -> Option<bool> {
+        let members = self.attached_queues();
+        // Reads the held records first. All records that precede them have reached their buffers by then.
+        let pipelines = members
+            .iter()
+            .flat_map(|queue| [PipelineKind::Local, PipelineKind::Log].map(|side| (queue, side)));
         let held: Vec<_> = pipelines
             .filter_map(|(queue, side)| Some((queue, side, rounds.held_keys(queue, side)?)))
             .collect();
@@ -128,33 +130,36 @@ impl Gate {
         let keys = held.iter().flat_map(|(.., keys)| keys).map(|(key, _)| *key).collect();
         let (mut others, mut firsts) = (FirstStamps::default(), Vec::new());
         let peers = self.peers.as_ref().filter(|peers| peers.exist());
-        // The Raft log has the records of one node in their order, so among them none waits for one in transit.
-        let has_local = held.iter().any(|(_, side, _)| *side == Side::Local);
-        if members.iter().any(|queue| has_log(queue)) && (peers.is_some() || has_local) {
-            others = self.in_transit(&keys).await;
+        // The Raft log keeps the records of one node in order, so none of them has to wait for a record that is in transit.
+        let has_local = held.iter().any(|(_, side, _)| *side == PipelineKind::Local);
+        if members.iter().any(|queue| uses_raft_log(queue)) && (peers.is_some() || has_local) {
+            others = self.stamps_in_transit(&keys).await;
         }
         if let Some(peers) = peers {
-            others.merge(peers.ask(&self.resource, &keys).await);
+            others.merge(peers.query_first_stamps(&self.resource, &keys).await);
         }
         for queue in &members {
-            firsts.push((queue, Side::Local, local_firsts(queue, &keys)));
-            if has_log(queue)
-                && held.iter().any(|(other, side, _)| !is_same((queue, Side::Log), (other, *side)))
+            firsts.push((queue, PipelineKind::Local, local_first_stamps(queue, &keys)));
+            if uses_raft_log(queue)
+                && held
+                    .iter()
+                    .any(|(other, side, _)| !is_same_pipeline((queue, PipelineKind::Log), (other, *side)))
             {
                 let survey = rounds.surveys.entry(queue.name.clone()).or_default();
-                firsts.push((queue, Side::Log, survey.ask(&queue.replicated, &keys).await));
+                firsts.push((queue, PipelineKind::Log, survey.first_stamps(&queue.replicated, &keys).await));
             }
         }
         let mut has_granted = false;
         for (queue, side, keys) in &held {
-            let foreign = firsts.iter().filter(|(other, its, _)| !is_same((queue, *side), (other, *its)));
+            let foreign =
+                firsts.iter().filter(|(other, its, _)| !is_same_pipeline((queue, *side), (other, *its)));
             let before: Vec<_> = foreign.map(|(.., firsts)| firsts).chain([&others]).collect();
-            has_granted |= grant(queue, *side, keys, &before);
+            has_granted |= release_held_records(queue, *side, keys, &before);
         }
         Some(has_granted)
     }
 
-    fn members(&self) -> Vec<Arc<Shared>> {
+    fn attached_queues(&self) -> Vec<Arc<SharedQueue>> {
         let mut queues: Vec<_> = self.queues.lock().iter().filter_map(Weak::upgrade).collect();
         queues.retain(|queue| {
             queue.state.lock().phase != Phase::Deleted
@@ -163,37 +168,39 @@ impl Gate {
         queues
     }
 
-    /// The recent stamps. Older records have reached their buffers when it returns.
-    async fn in_transit(&self, keys: &BTreeSet<u64>) -> FirstStamps {
-        let recent = self.recent(keys);
+    /// Returns the timestamps of recent records, which may still be in transit. Waits until older records are in their
+    /// buffers.
+    async fn stamps_in_transit(&self, keys: &BTreeSet<u64>) -> FirstStamps {
+        let recent = self.recent_stamps(keys);
         if let Some(peers) = &self.peers
-            && self.members().iter().any(|queue| has_log(queue))
+            && self.attached_queues().iter().any(|queue| uses_raft_log(queue))
         {
             transit::wait_for_log(&peers.node).await;
         }
         recent
     }
 
-    fn recent(&self, keys: &BTreeSet<u64>) -> FirstStamps {
+    fn recent_stamps(&self, keys: &BTreeSet<u64>) -> FirstStamps {
         let (mut firsts, mut stamps) = (FirstStamps::default(), self.stamps.lock());
         stamps.expire();
         for key in keys {
-            stamps.of_key(*key).take(1).for_each(|stamp| firsts.add(*key, stamp));
+            stamps.recent_for_key(*key).take(1).for_each(|stamp| firsts.add(*key, stamp));
         }
         firsts
     }
 }
 
-impl Rounds {
-    /// The next keys of a pipeline with their highest stamps, if it holds records.
-    fn held_keys(&mut self, queue: &Shared, side: Side) -> Option<Vec<(u64, u64)>> {
+impl RoundState {
+    /// The next order keys for which a pipeline holds records back, each with its highest timestamp. `None` if nothing is
+    /// held.
+    fn held_keys(&mut self, queue: &SharedQueue, side: PipelineKind) -> Option<Vec<(u64, u64)>> {
         let id = (queue.name.clone(), side);
         let from = self.next_keys.remove(&id).unwrap_or(0);
         let may_warn = self.warned_at.get(&id).is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
         let (keys, overdue) = with_turns(queue, side, |turns| {
             let keys = || Vec::from_iter(turns.held_keys(from).take(KEYS_MAX));
             let keys = turns.has_held().then(keys);
-            let overdue = if may_warn || keys.is_none() { turns.take_overdue() } else { 0 };
+            let overdue = if may_warn || keys.is_none() { turns.take_overdue_count() } else { 0 };
             (keys, overdue)
         });
         if overdue > 0 {
@@ -209,49 +216,62 @@ impl Rounds {
     }
 }
 
-/// Lets the records go that have nothing before them, and returns whether there are any.
-fn grant(queue: &Shared, side: Side, keys: &[(u64, u64)], before: &[&FirstStamps]) -> bool {
+/// Releases the held records that no other buffer has an earlier record for. Returns whether any record was released.
+fn release_held_records(
+    queue: &SharedQueue,
+    side: PipelineKind,
+    keys: &[(u64, u64)],
+    before: &[&FirstStamps],
+) -> bool {
     let horizon = before.iter().filter_map(|firsts| firsts.horizon).min();
     let has_granted = with_turns(queue, side, |turns| {
         turns.ignores_horizons &= horizon.is_some();
         let horizon = horizon.filter(|_| !turns.ignores_horizons).unwrap_or(u64::MAX);
         turns.is_beyond_horizon = keys.iter().any(|(_, newest)| *newest > horizon);
-        let limit =
-            |key, newest| before.iter().map(|firsts| firsts.limit(key)).fold(horizon.min(newest), u64::min);
-        keys.iter().filter(|(key, newest)| turns.grant(*key, limit(*key, *newest))).count() > 0
+        let limit = |key, newest| {
+            before.iter().map(|firsts| firsts.release_limit(key)).fold(horizon.min(newest), u64::min)
+        };
+        keys.iter().filter(|(key, newest)| turns.allow_release_until(*key, limit(*key, *newest))).count() > 0
     });
     match side {
         _ if !has_granted => {}
-        Side::Local => queue.wake.notify_one(),
-        Side::Log => queue.replicated.wake.notify_one(),
+        PipelineKind::Local => queue.wake.notify_one(),
+        PipelineKind::Log => queue.replicated.wake.notify_one(),
     }
     has_granted
 }
 
-fn with_turns<T>(queue: &Shared, side: Side, step: impl FnOnce(&mut Turns) -> T) -> T {
+fn with_turns<T>(
+    queue: &SharedQueue,
+    side: PipelineKind,
+    step: impl FnOnce(&mut CrossBufferOrder) -> T,
+) -> T {
     match side {
-        Side::Local => step(&mut queue.state.lock().machine.turns),
-        Side::Log => step(&mut queue.replicated.consumer.lock().pipeline.turns),
+        PipelineKind::Local => step(&mut queue.state.lock().machine.turns),
+        PipelineKind::Log => step(&mut queue.replicated.consumer.lock().pipeline.turns),
     }
 }
 
-fn is_same(one: (&Arc<Shared>, Side), other: (&Arc<Shared>, Side)) -> bool {
+fn is_same_pipeline(
+    one: (&Arc<SharedQueue>, PipelineKind),
+    other: (&Arc<SharedQueue>, PipelineKind),
+) -> bool {
     Arc::ptr_eq(one.0, other.0) && one.1 == other.1
 }
 
-fn has_log(queue: &Shared) -> bool {
+fn uses_raft_log(queue: &SharedQueue) -> bool {
     queue.setup().options.storage == Storage::Replicated
         || queue.replicated.consumer.lock().status().records > 0
 }
 
-/// The records that a queue has in the memory and on the disk of this node.
-fn local_firsts(queue: &Shared, keys: &BTreeSet<u64>) -> FirstStamps {
+/// The oldest timestamp of each key among the records that a queue has in the memory and on the disk of this node.
+fn local_first_stamps(queue: &SharedQueue, keys: &BTreeSet<u64>) -> FirstStamps {
     let (mut firsts, state) = (FirstStamps::default(), queue.state.lock());
     let turns = &state.machine.turns;
     keys.iter()
-        .filter_map(|key| Some((*key, turns.first(*key)?)))
+        .filter_map(|key| Some((*key, turns.first_unfinished_stamp(*key)?)))
         .for_each(|(key, stamp)| firsts.add(key, stamp));
     let has_unread = state.unread > 0 || !queue.inbox.lock().records.is_empty();
-    firsts.horizon = if state.is_loaded { has_unread.then(|| turns.horizon()) } else { Some(0) };
+    firsts.horizon = if state.is_loaded { has_unread.then(|| turns.newest_stamp()) } else { Some(0) };
     firsts
 }

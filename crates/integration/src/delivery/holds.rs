@@ -1,21 +1,23 @@
-//! The acknowledgements that wait for the first answer of a sink: the mode `sync` of an action.
+//! Acknowledgements to publishers that are delayed until a sink first answers, for actions in the mode `sync`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use mqtt::{Epoch, Now};
-use node::Hold;
+use node::AckHold;
 
-/// Each with the creation of its record, and its deadline. The limits of the sessions bound their number.
+/// The delayed acknowledgements, each with the creation time of its record and a deadline. Session limits bound their
+/// number.
 #[derive(Default)]
-pub(super) struct Holds(VecDeque<(Epoch, Now, Arc<Hold>)>);
+pub(super) struct DelayedAcks(VecDeque<(Epoch, Now, Arc<AckHold>)>);
 
-impl Holds {
-    pub fn add(&mut self, new: &mut Vec<(Epoch, Arc<Hold>)>, deadline: Now) {
+impl DelayedAcks {
+    pub fn add(&mut self, new: &mut Vec<(Epoch, Arc<AckHold>)>, deadline: Now) {
         self.0.extend(new.drain(..).map(|(created, hold)| (created, deadline, hold)));
     }
 
-    /// Ends those whose records are older than all that are `unanswered`, and those that are overdue. Returns the next deadline.
+    /// Releases the acknowledgements that are overdue or older than the oldest `unanswered` record. Returns the next
+    /// deadline.
     pub fn release(&mut self, unanswered: impl Fn() -> Option<Epoch>, now: Now) -> Option<Now> {
         self.0.front()?;
         let oldest = unanswered();

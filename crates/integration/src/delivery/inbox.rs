@@ -1,23 +1,23 @@
-//! The hand-over of records from any thread to the driver. Its lock is the only one that a push takes.
+//! The inbox through which any thread passes records to the driver task. A push takes no lock but that of the inbox.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use mqtt::Epoch;
-use node::Hold;
+use node::AckHold;
 use pipeline::Record;
 
-/// So many bytes wake the driver in any case.
+/// The driver is always woken when the inbox holds this many bytes.
 const WAKE_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Inbox {
     pub records: VecDeque<Record>,
-    /// Each with the creation of its record.
-    pub holds: Vec<(Epoch, Arc<Hold>)>,
+    /// Delayed acknowledgements of `sync` actions, each with the creation time of its record.
+    pub holds: Vec<(Epoch, Arc<AckHold>)>,
     pub bytes: u64,
     pub bytes_max: u64,
-    /// The number of records for which the driver wants to be woken.
+    /// The number of records in the inbox at which the driver is woken.
     pub wake_at: Option<usize>,
     /// Drops that the driver has not counted yet.
     pub dropped: u64,
@@ -25,21 +25,22 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    /// Adds records, and returns the oldest ones beyond the limit. The driver decides about a single large record.
+    /// Adds records, and returns the oldest records that exceed the size limit. A single oversized record is left to the
+    /// driver.
     pub fn add(&mut self, records: impl Iterator<Item = Record>) -> Vec<Record> {
-        self.records.extend(records.inspect(|record| self.bytes += record.weight()));
+        self.records.extend(records.inspect(|record| self.bytes += record.memory_bytes()));
         let mut dropped = Vec::new();
         while (self.is_closed || (self.bytes > self.bytes_max && self.records.len() > 1))
             && let Some(oldest) = self.records.pop_front()
         {
-            self.bytes -= oldest.weight();
+            self.bytes -= oldest.memory_bytes();
             dropped.push(oldest);
         }
         self.dropped += dropped.len() as u64;
         dropped
     }
 
-    /// True once, when the driver has to be woken.
+    /// Returns true if the driver must be woken now, and clears the wake-up request.
     pub fn take_wake(&mut self) -> bool {
         self.wake_at.take_if(|count| self.records.len() >= *count || self.bytes >= WAKE_BYTES).is_some()
     }
@@ -49,7 +50,7 @@ impl Inbox {
         std::mem::take(&mut self.records).into()
     }
 
-    /// Takes the last records. Later ones are dropped.
+    /// Closes the inbox and returns its remaining records. Records that arrive later are dropped.
     pub fn close(&mut self) -> Vec<Record> {
         self.is_closed = true;
         self.holds.clear();

@@ -61,7 +61,7 @@ impl QueueMetrics {
         self.delay.sum_ms = self.delay.sum_ms.saturating_add(stats.delay_sum_ms);
     }
 
-    /// Keeps the later error.
+    /// Merges an error into the metrics. The more recent error is kept.
     pub(crate) fn add_error(&mut self, error: Option<String>, times: OutcomeTimes) {
         let now = Clock::epoch();
         let state = ErrorState::new(times, now);

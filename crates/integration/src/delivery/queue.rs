@@ -6,50 +6,50 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::DropReason;
-use broker::replicated::{Buffer, LetterQuery, Records};
+use broker::replicated::{Buffer, DeadLetterQuery, Records};
 use mqtt::Epoch;
-use node::{BlockageOf, Buffers, Hold};
+use node::{AckHold, BackpressureOf, SinkBuffersHandle};
 use parking_lot::Mutex;
-use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampOf, Stats, format};
+use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;
 use tokio::sync::{Notify, watch};
 
-use super::gate::{Gate, stamp_of};
+use super::gate::{OrderingGate, stamp_of};
 use super::inbox::Inbox;
 use super::metrics::{QueueMetrics, age_ms};
-use super::options::{QueueOptions, Setup, Storage};
-use super::replicated::Replicated;
+use super::options::{QueueOptions, QueueSetup, Storage};
+use super::replicated::ReplicatedState;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 /// Time for a closed queue to send its last records and to remove its files.
 const END_LIMIT: Duration = Duration::from_secs(15);
 
-/// The buffer in front of a sink, for any thread. No method blocks. Dropping the last clone closes it.
+/// A handle of the buffer in front of a sink, usable from any thread without blocking. Dropping the last clone closes it.
 #[derive(Clone)]
-pub struct Queue(Arc<Owner>);
+pub struct Queue(Arc<QueueOwner>);
 
-/// One opening of a queue. Only the latest can change or close it.
-struct Owner {
-    shared: Arc<Shared>,
+/// The handle from one `open` call on a queue. Only the handle of the latest call can change or close the queue.
+struct QueueOwner {
+    shared: Arc<SharedQueue>,
     generation: u64,
     is_replicated: bool,
-    gate: Option<Arc<Gate>>,
+    gate: Option<Arc<OrderingGate>>,
 }
 
 impl Queue {
-    /// Becomes the owner of a queue, unless its end is decided.
-    pub(super) fn attach(shared: &Arc<Shared>, setup: &Arc<Setup>) -> Option<Queue> {
+    /// Takes over a queue as its new owner. Returns `None` if the queue is already closed or deleted.
+    pub(super) fn attach(shared: &Arc<SharedQueue>, setup: &Arc<QueueSetup>) -> Option<Queue> {
         shared.change(|state| {
             (state.phase <= Phase::Closing).then(|| {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
                 state.is_doomed = false;
                 shared.replace_setup(state, setup.clone());
                 let is_replicated = setup.options.storage == Storage::Replicated;
-                let gate = setup.options.gate.clone().inspect(|gate| gate.add(shared));
-                let stamp_of = gate.as_ref().map(|_| stamp_of as StampOf);
+                let gate = setup.options.gate.clone().inspect(|gate| gate.add_queue(shared));
+                let stamp_of = gate.as_ref().map(|_| stamp_of as StampReader);
                 state.machine.turns.stamp_of = stamp_of;
                 shared.replicated.consumer.lock().pipeline.turns.stamp_of = stamp_of;
-                Queue(Arc::new(Owner {
+                Queue(Arc::new(QueueOwner {
                     shared: shared.clone(),
                     generation: state.generation,
                     is_replicated,
@@ -63,30 +63,31 @@ impl Queue {
         self.0.shared.push(std::iter::once(record));
     }
 
-    /// Takes all records out of the list.
+    /// Moves all records from `records` into the queue.
     pub fn push_all(&self, records: &mut Vec<Record>) {
         if !records.is_empty() {
             self.0.shared.push(records.drain(..));
         }
     }
 
-    /// Its buffer in the Raft log, if it was opened with [`Storage::Replicated`].
-    pub fn buffer(&self) -> Option<&Arc<Buffer>> {
+    /// The buffer of the queue in the Raft log, if the queue was opened with [`Storage::Replicated`].
+    pub fn replicated_buffer(&self) -> Option<&Arc<Buffer>> {
         self.0.is_replicated.then_some(&self.0.shared.replicated.buffer)
     }
 
-    pub fn gate(&self) -> Option<&Gate> {
+    pub fn gate(&self) -> Option<&OrderingGate> {
         self.0.gate.as_deref()
     }
 
-    /// Adds a record for that buffer to those of an observer. Without such a buffer it returns the record, for a push.
+    /// Adds a record to `out`, the batch for the Raft log. If the queue is not replicated, returns the record for a normal
+    /// push.
     #[must_use]
     pub fn replicate(&self, record: Record, out: &mut Records) -> Option<Record> {
         let Record { key, created, data, fallback } = &record;
         (!self.replicate_parts(*key, *created, [data, fallback], out)).then_some(record)
     }
 
-    /// The same for the data and the fallback of a record. Returns false if there is no such buffer.
+    /// Like [`Queue::replicate`], but takes the parts of a record. Returns false if the queue is not replicated.
     pub fn replicate_parts(
         &self,
         key: u64,
@@ -94,22 +95,23 @@ impl Queue {
         [data, fallback]: [&[u8]; 2],
         out: &mut Records,
     ) -> bool {
-        let Some(buffer) = self.buffer() else { return false };
-        out.push(buffer, created, &[&format::head(key, data, fallback), data, fallback]);
+        let Some(buffer) = self.replicated_buffer() else { return false };
+        out.push(buffer, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
             out.refuse_last();
         }
         true
     }
 
-    /// False if [`Queue::blockage`] has nothing for any key.
-    pub fn may_block(&self, of: BlockageOf<'_>) -> bool {
-        self.buffer().is_some_and(|buffer| of(buffer).is_some() || self.0.shared.replicated.refused.has_any())
+    /// Returns false if the queue currently applies no back-pressure to any order key.
+    pub fn may_block(&self, of: BackpressureOf<'_>) -> bool {
+        self.replicated_buffer()
+            .is_some_and(|buffer| of(buffer).is_some() || self.0.shared.replicated.refused.has_any())
     }
 
-    /// The reason why a message with a record of this key has to wait.
-    pub fn blockage(&self, key: u64, of: BlockageOf<'_>) -> Option<DropReason> {
-        of(self.buffer()?).or(self
+    /// The reason for back-pressure, if a message that causes a record with this order key has to wait.
+    pub fn backpressure(&self, key: u64, of: BackpressureOf<'_>) -> Option<DropReason> {
+        of(self.replicated_buffer()?).or(self
             .0
             .shared
             .replicated
@@ -118,7 +120,7 @@ impl Queue {
             .then_some(DropReason::BufferFull))
     }
 
-    /// Counts a record in which U+FFFD has replaced other bytes. The log gets ever fewer of them.
+    /// Counts a record in which invalid UTF-8 was replaced by U+FFFD. Warnings become rarer as the count grows.
     pub fn count_not_utf8(&self) {
         let total = self.0.shared.not_utf8.fetch_add(1, Ordering::Relaxed) + 1;
         if total.is_power_of_two() && total.ilog2().is_multiple_of(4) {
@@ -130,8 +132,9 @@ impl Queue {
         }
     }
 
-    /// Keeps a hold until the records up to this time have had their first answers, see [`QueueOptions::sync_timeout`].
-    pub fn hold(&self, created: Epoch, hold: Arc<Hold>) {
+    /// Delays an acknowledgement until the sink has answered all records up to `created`. See
+    /// [`QueueOptions::sync_timeout`].
+    pub fn delay_ack(&self, created: Epoch, hold: Arc<AckHold>) {
         let mut inbox = self.0.shared.inbox.lock();
         if !inbox.is_closed {
             inbox.holds.push((created, hold));
@@ -155,7 +158,7 @@ impl Queue {
         self.0.shared.replicated.consumer.lock().pipeline.stats = Stats::default();
     }
 
-    /// Returns some dead letters, the newest first, and the number of all. Large ones may end the list before its limit.
+    /// Returns a page of dead letters, newest first, and their total number. The page may be shorter if they are large.
     pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
         let (mut page, own) = {
             let state = self.0.shared.state.lock();
@@ -175,11 +178,12 @@ impl Queue {
 
     /// Queues the dead letters as new records, and returns their number.
     pub async fn resend_dead_letters(&self) -> Result<usize, String> {
-        let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Resend).await?;
+        let replicated = self.0.shared.replicated.change_dead_letters(DeadLetterQuery::Resend).await?;
         let (shared, created) = (&self.0.shared, Clock::epoch());
         let letters = shared.change(|state| {
             let letters = state.machine.take_dead_letters();
-            shared.inbox.lock().bytes_max += letters.iter().map(|letter| letter.record.weight()).sum::<u64>();
+            shared.inbox.lock().bytes_max +=
+                letters.iter().map(|letter| letter.record.memory_bytes()).sum::<u64>();
             letters
         });
         let count = letters.len();
@@ -187,94 +191,98 @@ impl Queue {
         Ok(count + replicated)
     }
 
-    /// Returns their number.
+    /// Deletes all dead letters, and returns their number.
     pub async fn delete_dead_letters(&self) -> Result<usize, String> {
-        let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Delete).await?;
+        let replicated = self.0.shared.replicated.change_dead_letters(DeadLetterQuery::Delete).await?;
         Ok(self.0.shared.change(|state| state.machine.take_dead_letters()).len() + replicated)
     }
 
     /// The age of the oldest record that this node is sending, in milliseconds.
     pub fn head_age_ms(&self) -> Option<u64> {
-        let own = self.0.shared.state.lock().machine.oldest();
-        let replicated = self.0.shared.replicated.consumer.lock().pipeline.oldest();
+        let own = self.0.shared.state.lock().machine.oldest_created_at();
+        let replicated = self.0.shared.replicated.consumer.lock().pipeline.oldest_created_at();
         own.into_iter().chain(replicated).min().map(|created| age_ms(Some(created)))
     }
 
-    /// Has that record rejected, unless a running attempt delivers it. Returns false if there is none.
+    /// Rejects the oldest record, unless a running attempt delivers it. Returns false if there is no record.
     pub fn skip_head(&self) -> bool {
         self.0.shared.change(|state| {
             let replicated = &mut self.0.shared.replicated.consumer.lock().pipeline;
-            let machines = [&mut state.machine, replicated].into_iter().filter(|it| it.oldest().is_some());
-            machines.min_by_key(|it| it.oldest()).is_some_and(Pipeline::skip_oldest)
+            let machines =
+                [&mut state.machine, replicated].into_iter().filter(|it| it.oldest_created_at().is_some());
+            machines.min_by_key(|it| it.oldest_created_at()).is_some_and(Pipeline::skip_oldest)
         })
     }
 
-    /// Sends for up to 5 s more. Then records in memory are dropped, and those on disk stay for the next opening.
+    /// Closes the queue after at most 5 s of sending. Records in memory are then dropped; records on disk stay for the next
+    /// open.
     pub fn close(&self) {
-        self.0.end(Phase::Closing);
+        self.0.advance_phase(Phase::Closing);
     }
 
     /// Drops and counts all records of this node, without fallbacks, and removes the files. The Raft log keeps its records.
     pub fn delete(&self) {
-        self.0.end(Phase::Deleted);
+        self.0.advance_phase(Phase::Deleted);
     }
 
-    /// Sends for up to 5 s more, and then does as [`Queue::delete`]. The future gives the number of dropped records.
+    /// Keeps sending for up to 5 s, and then acts like [`Queue::delete`]. The future returns the number of dropped records.
     pub fn drain_and_delete(&self) -> impl Future<Output = u64> + Send + use<> {
         self.0.change(|state| (state.phase, state.is_doomed) = (state.phase.max(Phase::Closing), true));
         let shared = self.0.shared.clone();
         async move {
-            // A new action of the same name may take the queue over, which then does not end.
+            // A new action of the same name may take over the queue. The queue then stays open, so there is no end to wait
+            // for.
             if !shared.is_open() {
-                let _ = tokio::time::timeout(END_LIMIT, shared.ended()).await;
+                let _ = tokio::time::timeout(END_LIMIT, shared.wait_until_ended()).await;
             }
             shared.state.lock().deleted_records
         }
     }
 }
 
-impl Owner {
-    fn change(&self, change: impl FnOnce(&mut State)) {
+impl QueueOwner {
+    fn change(&self, change: impl FnOnce(&mut QueueState)) {
         self.shared.change(|state| (state.generation == self.generation).then(|| change(state)));
     }
 
-    fn end(&self, phase: Phase) {
+    fn advance_phase(&self, phase: Phase) {
         self.change(|state| state.phase = state.phase.max(phase));
     }
 }
 
-impl Drop for Owner {
+impl Drop for QueueOwner {
     fn drop(&mut self) {
-        self.end(Phase::Closing);
+        self.advance_phase(Phase::Closing);
     }
 }
 
-/// The locks are taken in the order of the fields.
-pub(super) struct Shared {
+/// The state that the handles of a queue share with its tasks. Locks must be taken in the order of the fields.
+pub(super) struct SharedQueue {
     pub name: String,
     pub own_directory: PathBuf,
-    pub state: Mutex<State>,
-    setup: Mutex<Arc<Setup>>,
+    pub state: Mutex<QueueState>,
+    setup: Mutex<Arc<QueueSetup>>,
     pub inbox: Mutex<Inbox>,
-    pub replicated: Replicated,
+    pub replicated: ReplicatedState,
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
     is_paused: Arc<AtomicBool>,
     not_utf8: AtomicU64,
 }
 
-pub(super) struct State {
+pub(super) struct QueueState {
     pub machine: Pipeline,
     pub phase: Phase,
-    /// Its closing ends with its deletion.
+    /// Whether the queue is to be deleted once it has finished closing.
     pub is_doomed: bool,
     pub deleted_records: u64,
     generation: u64,
     /// A replaced setup may own handles of queues, so it is dropped after the lock is released.
-    replaced: Option<Arc<Setup>>,
-    /// Records of the disk buffer that the machine does not have yet.
+    replaced: Option<Arc<QueueSetup>>,
+    /// Number of records in the disk buffer that have not been read into the pipeline yet.
     pub unread: u64,
-    /// False while there may be files whose records are not counted: before they are opened, while they move, and after the end.
+    /// False while files may hold uncounted records: before the files are opened, while they move, and after the queue has
+    /// ended.
     pub is_loaded: bool,
     /// `None` while the buffer is in memory.
     pub disk_bytes: Option<u64>,
@@ -290,17 +298,17 @@ pub(super) enum Phase {
     Deleted,
 }
 
-impl Shared {
+impl SharedQueue {
     pub fn new(
         name: &str,
         own_directory: PathBuf,
-        setup: Arc<Setup>,
-        log: Option<Buffers>,
+        setup: Arc<QueueSetup>,
+        log: Option<SinkBuffersHandle>,
         is_paused: Arc<AtomicBool>,
-    ) -> Shared {
+    ) -> SharedQueue {
         let seed = u64::from_ne_bytes(platform::random::bytes());
-        let machine = || Pipeline::new(setup.machine_options(), setup.limits(), seed);
-        let state = State {
+        let machine = || Pipeline::new(setup.pipeline_options(), setup.limits(), seed);
+        let state = QueueState {
             machine: machine(),
             phase: Phase::Open,
             is_doomed: false,
@@ -312,12 +320,12 @@ impl Shared {
             disk_bytes: None,
             dropped_before_reset: 0,
         };
-        Shared {
+        SharedQueue {
             name: name.to_owned(),
             own_directory,
             state: Mutex::new(state),
             inbox: Mutex::new(Inbox { bytes_max: setup.inbox_max(0), ..Inbox::default() }),
-            replicated: Replicated::new(name, log, machine()),
+            replicated: ReplicatedState::new(name, log, machine()),
             setup: Mutex::new(setup),
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
@@ -334,11 +342,11 @@ impl Shared {
         if wakes {
             self.wake.notify_one();
         }
-        dropped.iter().for_each(|record| self.setup().fail(record, cause));
+        dropped.iter().for_each(|record| self.setup().report_failure(record, cause));
     }
 
     /// Changes the state, and wakes the driver and the consumer.
-    pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    pub fn change<T>(&self, change: impl FnOnce(&mut QueueState) -> T) -> T {
         let mut state = self.state.lock();
         let (result, _replaced) = (change(&mut state), state.replaced.take());
         drop(state);
@@ -347,11 +355,11 @@ impl Shared {
         result
     }
 
-    pub fn setup(&self) -> Arc<Setup> {
+    pub fn setup(&self) -> Arc<QueueSetup> {
         self.setup.lock().clone()
     }
 
-    fn replace_setup(&self, state: &mut State, setup: Arc<Setup>) {
+    fn replace_setup(&self, state: &mut QueueState, setup: Arc<QueueSetup>) {
         state.replaced = Some(std::mem::replace(&mut *self.setup.lock(), setup));
     }
 
@@ -367,7 +375,7 @@ impl Shared {
         self.state.lock().phase >= Phase::Closed
     }
 
-    pub async fn ended(&self) {
+    pub async fn wait_until_ended(&self) {
         let _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
     }
 
@@ -376,7 +384,7 @@ impl Shared {
         let setup = self.setup();
         let (max_bytes, is_replicated) =
             (setup.options.bytes_max, setup.options.storage == Storage::Replicated);
-        let max_dead_letter_bytes = if is_replicated { setup.options.letter_limit().bytes() } else { 0 };
+        let max_dead_letter_bytes = if is_replicated { setup.options.dead_letter_limit().bytes() } else { 0 };
         drop(setup);
         let (machine, inbox) = (&state.machine, self.inbox.lock());
         let dead_letters = machine.dead_letters().len() as u64;
@@ -398,10 +406,10 @@ impl Shared {
         metrics.add_backlog(
             machine.queued() + state.unread,
             state.disk_bytes.unwrap_or(machine.queued_bytes()),
-            machine.oldest(),
+            machine.oldest_created_at(),
         );
         drop(inbox);
-        self.replicated.add_to(&mut metrics);
+        self.replicated.add_to_metrics(&mut metrics);
         metrics
     }
 }

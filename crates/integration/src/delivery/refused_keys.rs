@@ -1,16 +1,16 @@
-//! The order keys that have taken the dead letters of a buffer beyond their limit, for the shards (ADR 0067).
+//! The order keys that the shards refuse, because their dead letters have exceeded the limit of a buffer (ADR 0067).
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-/// Further keys are not refused one by one. Their dead letters fill the buffer for all keys in the end.
+/// Maximum number of refused keys. The dead letters of further keys eventually fill the buffer, which then refuses all keys.
 const KEYS_MAX: usize = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct RefusedKeys {
-    /// Saves the lock for each record of a healthy buffer.
+    /// Whether any key is refused. In the normal case, this flag avoids taking the lock for each record.
     has_any: AtomicBool,
     keys: RwLock<HashSet<u64>>,
 }

@@ -10,8 +10,8 @@ pub(super) mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, LetterQuery};
-use node::Buffers;
+use broker::replicated::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use node::SinkBuffersHandle;
 use parking_lot::Mutex;
 use pipeline::{Consumer, DeadLetter, Pipeline, format};
 use tokio::sync::Notify;
@@ -19,27 +19,27 @@ use tokio::sync::Notify;
 use super::metrics::QueueMetrics;
 use super::refused_keys::RefusedKeys;
 
-/// Time for a request of an operator. It is below that of a query between nodes.
+/// Timeout for a request of an operator. It is shorter than the timeout of a query between nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(4);
 
 /// The state that a queue shares with the task of its consumer.
-pub(super) struct Replicated {
+pub(super) struct ReplicatedState {
     pub buffer: Arc<Buffer>,
-    /// `None` without a node.
-    pub log: Option<Buffers>,
+    /// The access to the buffers in the Raft log. `None` in tests that run without a node.
+    pub log: Option<SinkBuffersHandle>,
     pub consumer: Mutex<Consumer>,
     pub refused: RefusedKeys,
     pub wake: Notify,
 }
 
-impl Replicated {
-    pub fn new(name: &str, log: Option<Buffers>, machine: Pipeline) -> Replicated {
+impl ReplicatedState {
+    pub fn new(name: &str, log: Option<SinkBuffersHandle>, machine: Pipeline) -> ReplicatedState {
         let buffer = Buffer::new(name);
         let consumer = Mutex::new(Consumer::new(buffer.clone(), machine));
-        Replicated { buffer, log, consumer, refused: RefusedKeys::default(), wake: Notify::new() }
+        ReplicatedState { buffer, log, consumer, refused: RefusedKeys::default(), wake: Notify::new() }
     }
 
-    pub fn add_to(&self, metrics: &mut QueueMetrics) {
+    pub fn add_to_metrics(&self, metrics: &mut QueueMetrics) {
         let consumer = self.consumer.lock();
         metrics.add_stats(&consumer.pipeline);
         let status = consumer.status();
@@ -51,7 +51,7 @@ impl Replicated {
     }
 
     pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
-        let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List { skip, limit });
+        let query = BufferQuery::DeadLetters(self.buffer.clone(), DeadLetterQuery::List { skip, limit });
         let Some(log) = &self.log else { return (Vec::new(), 0) };
         let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return (Vec::new(), 0) };
         let letters = reading.records.into_iter().filter_map(|(mark, record)| {
@@ -60,14 +60,17 @@ impl Replicated {
         (letters.collect(), reading.status.dead_letters as usize)
     }
 
-    /// Returns their number.
-    pub async fn change_dead_letters(&self, change: LetterQuery) -> Result<usize, String> {
-        apply(self.log.as_ref(), BufferQuery::DeadLetters(self.buffer.clone(), change)).await
+    /// Resends or deletes the dead letters, and returns their number.
+    pub async fn change_dead_letters(&self, change: DeadLetterQuery) -> Result<usize, String> {
+        apply_buffer_change(self.log.as_ref(), BufferQuery::DeadLetters(self.buffer.clone(), change)).await
     }
 }
 
-/// Returns the number of records that a change has concerned.
-pub(super) async fn apply(log: Option<&Buffers>, change: BufferQuery) -> Result<usize, String> {
+/// Applies a change to buffers in the Raft log, and returns the number of affected records.
+pub(super) async fn apply_buffer_change(
+    log: Option<&SinkBuffersHandle>,
+    change: BufferQuery,
+) -> Result<usize, String> {
     let Some(log) = log else { return Ok(0) };
     match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
         Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),

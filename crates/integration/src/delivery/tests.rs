@@ -29,7 +29,7 @@ impl Sink for Fake {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: 1, batch_max: 10, order: Order::ByLane }
+        SinkLimits { lanes: 1, batch_max: 10, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, _: &[u8]) -> Value {
@@ -233,13 +233,13 @@ fn a_buffer_in_memory_takes_over_the_files_of_the_last_run() {
 #[test]
 fn a_stuck_queue_delays_only_the_later_records_of_its_keys_until_it_is_deleted() {
     let rig = Rig::new();
-    let (gate, working) = (rig.delivery.gate("resource"), sink(Some(Outcome::Delivered)));
+    let (gate, working) = (rig.delivery.ordering_gate("resource"), sink(Some(Outcome::Delivered)));
     let options = QueueOptions { gate: Some(gate.clone()), ..QueueOptions::default() };
     let stuck = rig.delivery.open("stuck", options.clone(), away()).unwrap();
     let other = rig.open(&options, working.clone());
     let record = |key, number: u32| Record::new(key, Clock::epoch(), &number.to_be_bytes());
     for (queue, key, number) in [(&other, 1, 1), (&stuck, 1, 2), (&other, 1, 3), (&other, 2, 4)] {
-        gate.stamp(record(key, number), Dating::Now, |record| queue.push(record));
+        gate.stamp_and_push(record(key, number), StampTiming::Now, |record| queue.push(record));
     }
     until(|| working.received.lock().contains(&4) && stuck.metrics().retried > 1);
     until(|| other.metrics().queued == 1);
@@ -252,7 +252,7 @@ fn a_stuck_queue_delays_only_the_later_records_of_its_keys_until_it_is_deleted()
 fn turns_hold_for_backlogs_on_disk_that_are_larger_than_their_windows() {
     const COUNT: u32 = 600;
     let rig = Rig::new();
-    let (gate, working) = (rig.delivery.gate("resource"), sink(Some(Outcome::Delivered)));
+    let (gate, working) = (rig.delivery.ordering_gate("resource"), sink(Some(Outcome::Delivered)));
     let options =
         QueueOptions { gate: Some(gate.clone()), storage: Storage::Disk, ..QueueOptions::default() };
     let open = |sink: &Arc<Fake>| {
@@ -263,7 +263,7 @@ fn turns_hold_for_backlogs_on_disk_that_are_larger_than_their_windows() {
     for number in 0..COUNT {
         let (queue, key) = if number < COUNT / 2 { (0, number) } else { (1, COUNT - 1 - number) };
         let data = [&number.to_be_bytes()[..], &[0; 60_000]].concat();
-        gate.stamp(Record::new(key.into(), Clock::epoch(), &data), Dating::Now, |record| {
+        gate.stamp_and_push(Record::new(key.into(), Clock::epoch(), &data), StampTiming::Now, |record| {
             queues[queue].push(record)
         });
     }

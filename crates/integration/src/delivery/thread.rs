@@ -25,7 +25,7 @@ impl SinksThread {
                 std::thread::sleep(PAUSE);
             }
         };
-        // The further threads write disk buffers and look up names.
+        // The blocking threads of the runtime write disk buffers and resolve host names.
         let runtime =
             Builder::new_current_thread().enable_all().thread_name("sinks-io").on_thread_park(pause).build();
         let runtime = runtime.expect("the node keeps file descriptors in reserve");
@@ -40,7 +40,7 @@ impl SinksThread {
     }
 }
 
-/// Announces many small answers. When the thread runs out of work it pauses shortly, so that one wake-up and one read serve them all.
+/// Makes the thread sleep briefly when it next becomes idle, so that one wake-up and one read serve many small responses.
 pub(crate) fn pause_before_waiting() {
     WANTS_PAUSE.set(true);
 }

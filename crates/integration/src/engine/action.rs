@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use broker::DropReason;
-use node::BlockageOf;
+use node::BackpressureOf;
 use platform::log::NOTICE;
 use rules::Value;
 
-use super::counters::{Count, Counters};
-use super::output::Output;
+use super::counters::{Counters, RunOutcome};
+use super::output::ActionOutput;
 use super::republish::Republish;
-use super::run::Run;
-use super::sender::{self, Sender};
+use super::run::ActionInput;
+use super::sender::{self, RecordRenderer};
 use crate::catalog;
 use crate::component::Behaviour;
 use crate::definition::{Action, OnActionFailed, Resource};
@@ -24,35 +24,37 @@ use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
     pub id: String,
-    /// The error of an action that this node cannot compile. Each run fails with it.
-    pub effect: Result<Effect, String>,
+    /// The compiled action, or the error if this node cannot compile it. In that case every run fails with this error.
+    pub effect: Result<CompiledAction, String>,
     pub queue: Option<Arc<Queue>>,
     pub fallbacks: Arc<[RunningAction]>,
     pub counters: Arc<Counters>,
 }
 
-/// A compiled action.
-pub(super) enum Effect {
+/// The executable form of an action, with its templates compiled.
+pub(super) enum CompiledAction {
     Republish(Box<Republish>),
     Inspect,
     DoNothing,
-    Send(Arc<Sender>),
+    Send(Arc<RecordRenderer>),
 }
 
-impl Effect {
-    /// Also returns the complete parameters. `resource` is the one that the action names, if it exists.
+impl CompiledAction {
+    /// Compiles an action, and also returns its parameters with defaults. `resource` is the action's resource, if it exists.
     pub fn compile(
         action: &Action,
         resource: Option<&Resource>,
         environment: &Environment,
-    ) -> Result<(Effect, Params), String> {
+    ) -> Result<(CompiledAction, Params), String> {
         let kind = catalog::action_type(&action.name)?;
         let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
-        let params = former::apply(kind, &action.params, &config).0.complete(catalog::fields_of(kind))?;
+        let params = former::apply_legacy_params(kind, &action.params, &config)
+            .0
+            .complete(catalog::fields_of(kind))?;
         let effect = match kind.behaviour {
-            Behaviour::Republish => Effect::Republish(Box::new(Republish::compile(&params)?)),
-            Behaviour::Inspect => Effect::Inspect,
-            Behaviour::DoNothing => Effect::DoNothing,
+            Behaviour::Republish => CompiledAction::Republish(Box::new(Republish::compile(&params)?)),
+            Behaviour::Inspect => CompiledAction::Inspect,
+            Behaviour::DoNothing => CompiledAction::DoNothing,
             Behaviour::Send(compile) => {
                 let resource = resource
                     .ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
@@ -65,7 +67,7 @@ impl Effect {
                         kind.resource_types.join(" or ")
                     ));
                 }
-                Effect::Send(Arc::new(Sender::new(
+                CompiledAction::Send(Arc::new(RecordRenderer::new(
                     compile(&params, &config, environment)?,
                     &params,
                     &config,
@@ -78,66 +80,68 @@ impl Effect {
 
 impl RunningAction {
     /// Runs the action, and its fallbacks if it fails at once. Returns the error of the action.
-    pub fn run(&self, run: &Run<'_>, output: &mut Output) -> Result<(), String> {
-        self.attempt(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
-            // The queue makes a dead letter of the result, or keeps it until the action works.
+    pub fn run(&self, run: &ActionInput<'_>, output: &mut ActionOutput) -> Result<(), String> {
+        self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
+            // The queue turns the unrendered result into a dead letter, or keeps it until the action is repaired.
             let keeps = |queue: &&Arc<Queue>| {
-                queue.buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok())
+                queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok())
             };
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
-                self.counters.count(Count::Queued);
-                return output
-                    .send(queue, Record { fallback: self.fallback(run), ..sender::unrendered(run) });
+                self.counters.count(RunOutcome::Queued);
+                return output.send(
+                    queue,
+                    Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run) },
+                );
             }
-            self.counters.fail(&self.id, error);
+            self.counters.record_error(&self.id, error);
             run_fallbacks(&self.fallbacks, run, output);
         })
     }
 
-    /// The reason why the message of a result has to wait for the buffer of this action.
-    pub fn blockage(&self, run: &Run<'_>, of: BlockageOf<'_>) -> Option<DropReason> {
+    /// The reason for back-pressure, if the message that caused this result must wait for the buffer of the action.
+    pub fn backpressure(&self, run: &ActionInput<'_>, of: BackpressureOf<'_>) -> Option<DropReason> {
         let queue = self.queue.as_ref().filter(|queue| queue.may_block(of))?;
         let key = match &self.effect {
-            Ok(Effect::Send(sender)) => sender.render(run, RecordId::default(), &mut Vec::new()).ok(),
+            Ok(CompiledAction::Send(sender)) => sender.render(run, RecordId::default(), &mut Vec::new()).ok(),
             _ => None,
         };
-        // A result that cannot be written has the key of its client.
-        queue.blockage(key.unwrap_or_else(|| order_key(run.origin.client_id.as_bytes())), of)
+        // A result that cannot be rendered uses its client id as the order key.
+        queue.backpressure(key.unwrap_or_else(|| order_key(run.origin.client_id.as_bytes())), of)
     }
 
-    /// See [`Record::fallback`].
-    fn fallback(&self, run: &Run<'_>) -> Box<[u8]> {
+    /// The data that a record keeps for running the fallbacks later. See [`Record::fallback`].
+    fn fallback_data(&self, run: &ActionInput<'_>) -> Box<[u8]> {
         if self.fallbacks.is_empty() { Box::default() } else { run.encode() }
     }
 
-    /// Runs the action alone, and counts nothing.
-    pub fn attempt(&self, run: &Run<'_>, output: &mut Output) -> Result<Count, String> {
-        let (Run { result, origin, now, .. }, scratch) = (run, &mut output.scratch);
+    /// Runs the action without its fallbacks, and without updating counters.
+    pub fn execute(&self, run: &ActionInput<'_>, output: &mut ActionOutput) -> Result<RunOutcome, String> {
+        let (ActionInput { result, origin, now, .. }, scratch) = (run, &mut output.scratch);
         scratch.clear();
         match self.effect.as_ref()? {
-            Effect::DoNothing => {}
-            Effect::Inspect => {
+            CompiledAction::DoNothing => {}
+            CompiledAction::Inspect => {
                 let (client, topic) = (origin.client_id, origin.message.map(|message| message.topic));
                 tracing::warn!(target: NOTICE, action = self.id, client, topic, result = %result.to_json(), "inspect");
             }
-            Effect::Republish(republish) => {
-                let message = republish.message(&self.id, run, scratch)?;
+            CompiledAction::Republish(republish) => {
+                let message = republish.build_message(&self.id, run, scratch)?;
                 output.publish(message)?;
             }
-            Effect::Send(sender) => {
+            CompiledAction::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
                 let key = sender.render(run, RecordId::next(*now), scratch)?;
                 if not_utf8::was_replaced(result, scratch) {
                     queue.count_not_utf8();
                 }
-                output.send_rendered(queue, key, *now, self.fallback(run));
+                output.send_rendered(queue, key, *now, self.fallback_data(run));
                 if sender.sync_timeout.is_some() {
-                    output.await_answer(queue, *now);
+                    output.request_delayed_ack(queue, *now);
                 }
-                return Ok(Count::Queued);
+                return Ok(RunOutcome::Queued);
             }
         }
-        Ok(Count::Success)
+        Ok(RunOutcome::Success)
     }
 }
 
@@ -151,8 +155,8 @@ pub(super) fn with_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = 
 pub(super) fn run_actions<'a>(
     actions: &[RunningAction],
     on_failure: OnActionFailed,
-    runs: impl Iterator<Item = Run<'a>>,
-    output: &mut Output,
+    runs: impl Iterator<Item = ActionInput<'a>>,
+    output: &mut ActionOutput,
 ) -> Result<(), String> {
     let mut outcome = Ok(());
     for run in runs {
@@ -166,17 +170,21 @@ pub(super) fn run_actions<'a>(
     outcome
 }
 
-fn run_fallbacks(fallbacks: &[RunningAction], run: &Run<'_>, output: &mut Output) {
-    // Each one counts its own error.
+fn run_fallbacks(fallbacks: &[RunningAction], run: &ActionInput<'_>, output: &mut ActionOutput) {
+    // Errors are ignored here, because each fallback counts its own error.
     fallbacks.iter().for_each(|fallback| drop(fallback.run(run, output)));
 }
 
 /// Runs the fallbacks for a record that has failed in its queue.
-pub(super) fn run_late(fallbacks: &[RunningAction], record: &Record, output: &mut Output) {
+pub(super) fn run_deferred_fallbacks(
+    fallbacks: &[RunningAction],
+    record: &Record,
+    output: &mut ActionOutput,
+) {
     let kept = Value::decode(&record.fallback).unwrap_or_default();
-    let Some(run) = Run::decode(&kept, platform::Clock::epoch()) else {
+    let Some(run) = ActionInput::decode(&kept, platform::Clock::epoch()) else {
         let error = "the record was queued before the action had fallbacks";
-        return fallbacks.iter().for_each(|fallback| fallback.counters.fail(&fallback.id, error));
+        return fallbacks.iter().for_each(|fallback| fallback.counters.record_error(&fallback.id, error));
     };
     run_fallbacks(fallbacks, &run, output);
 }

@@ -5,52 +5,52 @@ use std::fmt;
 
 use rules::{Statement, SyntaxError};
 
-use super::action::Effect;
+use super::action::CompiledAction;
 use super::resource;
 use crate::catalog;
 use crate::definition::{Action, Resource, Rule};
 use crate::environment::Environment;
 use crate::sinks::http;
 
-/// Actions of one rule, with their fallbacks.
+/// Maximum number of actions in one rule, including fallbacks.
 const ACTIONS_MAX: usize = 32;
 const ACTION_ID_BYTES_MAX: usize = 256;
 
 /// The reason for which a rule is refused.
 #[derive(Debug)]
-pub enum Invalid {
+pub enum InvalidRule {
     Syntax(SyntaxError),
     Action(String),
 }
 
-impl fmt::Display for Invalid {
+impl fmt::Display for InvalidRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Invalid::Syntax(error) => error.fmt(f),
-            Invalid::Action(why) => why.fmt(f),
+            InvalidRule::Syntax(error) => error.fmt(f),
+            InvalidRule::Action(why) => why.fmt(f),
         }
     }
 }
 
-/// Checks a rule, and adds the defaults of its actions. These have their ids already.
+/// Validates a rule, and fills in the default parameters of its actions. The actions must already have their ids.
 pub fn check_rule(
     rule: &mut Rule,
     resources: &[Resource],
     environment: &Environment,
-) -> Result<Statement, Invalid> {
-    let statement = Statement::compile(&rule.rawsql).map_err(Invalid::Syntax)?;
+) -> Result<Statement, InvalidRule> {
+    let statement = Statement::compile(&rule.rawsql).map_err(InvalidRule::Syntax)?;
     let mut ids = BTreeSet::new();
     if !rule.all_actions().all(|action| {
         action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id)
     }) {
-        return Err(Invalid::Action(format!(
+        return Err(InvalidRule::Action(format!(
             "the id of an action must be unique, without / and up to {ACTION_ID_BYTES_MAX} bytes long"
         )));
     }
     if ids.len() > ACTIONS_MAX {
-        return Err(Invalid::Action(format!("a rule can have {ACTIONS_MAX} actions and fallbacks")));
+        return Err(InvalidRule::Action(format!("a rule can have {ACTIONS_MAX} actions and fallbacks")));
     }
-    check_actions(&mut rule.actions, resources, environment).map_err(Invalid::Action)?;
+    check_actions(&mut rule.actions, resources, environment).map_err(InvalidRule::Action)?;
     Ok(statement)
 }
 
@@ -65,20 +65,20 @@ fn check_actions(
         let written = action.params.clone();
         action.params.check(catalog::fields_of(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
-            check_promise(action, environment)
+            check_at_least_once(action, environment)
                 .map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         if let Some(resource) = resource.filter(|_| kind.name == http::DATA_TO_WEBSERVER.name) {
-            http::former::remove_hiding_defaults(&mut action.params, &written, &resource.config);
+            http::former::remove_overriding_defaults(&mut action.params, &written, &resource.config);
         }
-        Effect::compile(action, resource, environment).map_err(named)?;
+        CompiledAction::compile(action, resource, environment).map_err(named)?;
         check_actions(&mut action.fallbacks, resources, environment)?;
     }
     Ok(())
 }
 
-fn check_promise(action: &Action, environment: &Environment) -> Result<(), &'static str> {
+fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(), &'static str> {
     if action.resource().is_none() {
         Err("is for actions with a resource")
     } else if environment.lacks_log {
@@ -94,16 +94,17 @@ pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Res
     resource::open(resource, environment).map(drop)
 }
 
-/// Checks that the actions of a rule still work after a change of their resource. An action that is invalid already does not count.
-pub fn check_change(
+/// Checks that the actions of a rule still compile after their resource changes. Actions that were already invalid are
+/// ignored.
+pub fn check_resource_change(
     rule: &Rule,
     earlier: &Resource,
     changed: &Resource,
     environment: &Environment,
 ) -> Result<(), String> {
     for action in rule.all_actions().filter(|action| action.resource() == Some(&changed.id)) {
-        if let Err(why) = Effect::compile(action, Some(changed), environment)
-            && Effect::compile(action, Some(earlier), environment).is_ok()
+        if let Err(why) = CompiledAction::compile(action, Some(changed), environment)
+            && CompiledAction::compile(action, Some(earlier), environment).is_ok()
         {
             return Err(format!("rule {}: {}: {why}", rule.id, action.name));
         }

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use pipeline::OutcomeTimes;
 use platform::Clock;
 
-/// Threads count on different cache lines, up to this number.
+/// Number of copies of each counter. Threads use different copies, on separate cache lines, to avoid contention.
 const STRIPES: usize = 8;
-/// Seconds of the long average of a rate.
+/// The time window of the moving average of a rate, in seconds.
 const AVERAGE_SECONDS: f64 = 300.0;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const ERROR_BYTES_MAX: usize = 500;
@@ -20,14 +20,14 @@ thread_local! {
     static STRIPE: usize = THREADS.fetch_add(1, Relaxed) % STRIPES;
 }
 
-/// The end of one run. Each run counts once.
+/// The outcome of one run of a rule or an action. Each run increments exactly one of these counters.
 #[derive(Clone, Copy)]
-pub(super) enum Count {
+pub(super) enum RunOutcome {
     Success,
     Error,
-    /// Of a rule: `WHERE` was false.
+    /// Only for a rule: `WHERE` was false.
     NoResult,
-    /// Of an action: the queue counts the outcome.
+    /// Only for an action: the record was queued, and the queue counts its final outcome.
     Queued,
 }
 
@@ -39,20 +39,21 @@ struct Stripe([AtomicU64; 4]);
 pub(super) struct Counters {
     stripes: [Stripe; STRIPES],
     rate: Mutex<Rate>,
-    /// The last error, and the time at which one was last logged.
+    /// The last error, and the time at which an error was last logged.
     error: Mutex<Option<(String, Instant)>>,
-    outcomes: Mutex<Outcomes>,
+    outcomes: Mutex<OutcomeTracker>,
 }
 
-/// A successful run reads no clock. It gets the time of the last look at the counters before it, which is up to a second early.
+/// The times of the last success and error. To save clock reads, a success gets the time of the previous poll, up to 1 s
+/// early.
 #[derive(Default)]
-struct Outcomes {
+struct OutcomeTracker {
     times: OutcomeTimes,
     successes: u64,
     looked_at: Option<Epoch>,
 }
 
-/// Runs in a second.
+/// The number of runs per second: current, maximum and average.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Rate {
     pub current: f64,
@@ -64,12 +65,12 @@ pub(super) struct Rate {
 
 impl Counters {
     #[inline]
-    pub fn count(&self, count: Count) {
+    pub fn count(&self, count: RunOutcome) {
         self.stripes[STRIPE.with(|stripe| *stripe)].0[count as usize].fetch_add(1, Relaxed);
     }
 
-    /// Counts an error of the rule or action `id`, and logs one a minute.
-    pub fn fail(&self, id: &str, error: &str) {
+    /// Counts an error of the rule or action `id`. Logs at most one error per minute.
+    pub fn record_error(&self, id: &str, error: &str) {
         let error = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
         let mut last = self.error.lock();
         let logged = last.take().map(|(_, logged)| logged).filter(|logged| logged.elapsed() < LOG_INTERVAL);
@@ -77,31 +78,32 @@ impl Counters {
             tracing::warn!(id, error, "a rule or an action has failed");
         }
         *last = Some((error.to_owned(), logged.unwrap_or_else(Instant::now)));
-        self.note(OutcomeTimes::note_error);
-        self.count(Count::Error);
+        self.update_outcome_times(OutcomeTimes::record_error);
+        self.count(RunOutcome::Error);
     }
 
-    /// Takes the errors so far for mended, as their rule or action has changed.
-    pub fn note_change(&self) {
-        self.note(OutcomeTimes::note_success);
+    /// Marks the earlier errors as resolved, because the rule or action has been changed.
+    pub fn mark_errors_resolved(&self) {
+        self.update_outcome_times(OutcomeTimes::record_success);
     }
 
-    pub fn times(&self) -> OutcomeTimes {
-        self.note(|_, _| ())
+    pub fn outcome_times(&self) -> OutcomeTimes {
+        self.update_outcome_times(|_, _| ())
     }
 
-    /// Notes the successes since the last call, and then an outcome of this moment.
-    fn note(&self, outcome: fn(&mut OutcomeTimes, Epoch)) -> OutcomeTimes {
-        let (Outcomes { times, successes, looked_at }, now) = (&mut *self.outcomes.lock(), Clock::epoch());
+    /// Records the time of any successes since the last call, and then applies `outcome` with the current time.
+    fn update_outcome_times(&self, outcome: fn(&mut OutcomeTimes, Epoch)) -> OutcomeTimes {
+        let (OutcomeTracker { times, successes, looked_at }, now) =
+            (&mut *self.outcomes.lock(), Clock::epoch());
         let ([passed, _, no_result, _], since) = (self.sums(), looked_at.replace(now).unwrap_or(now));
         if std::mem::replace(successes, passed + no_result) < passed + no_result {
-            times.note_success(since);
+            times.record_success(since);
         }
         outcome(times, now);
         *times
     }
 
-    /// The sums, in the order of [`Count`].
+    /// The total of each counter over all threads, in the order of [`RunOutcome`].
     pub fn sums(&self) -> [u64; 4] {
         std::array::from_fn(|at| self.stripes.iter().map(|stripe| stripe.0[at].load(Relaxed)).sum())
     }
@@ -114,9 +116,9 @@ impl Counters {
         *self.rate.lock()
     }
 
-    /// Updates the rate, `seconds` after the last call.
-    pub fn tick(&self, seconds: f64) {
-        self.times();
+    /// Updates the rates. `seconds` is the time since the last call.
+    pub fn update_rate(&self, seconds: f64) {
+        self.outcome_times();
         let (rate, total) = (&mut *self.rate.lock(), self.sums().iter().sum::<u64>());
         rate.current = total.saturating_sub(std::mem::replace(&mut rate.total, total)) as f64 / seconds;
         rate.max = rate.max.max(rate.current);
@@ -128,7 +130,7 @@ impl Counters {
         self.stripes.iter().flat_map(|stripe| &stripe.0).for_each(|count| count.store(0, Relaxed));
         *self.rate.lock() = Rate::default();
         *self.error.lock() = None;
-        *self.outcomes.lock() = Outcomes::default();
+        *self.outcomes.lock() = OutcomeTracker::default();
     }
 }
 
@@ -140,18 +142,18 @@ mod tests {
     fn the_runs_of_all_threads_make_one_rate() {
         let counters = Counters::default();
         std::thread::scope(|scope| {
-            (0..19).for_each(|_| drop(scope.spawn(|| counters.count(Count::NoResult))))
+            (0..19).for_each(|_| drop(scope.spawn(|| counters.count(RunOutcome::NoResult))))
         });
-        counters.fail("r", "bad");
-        counters.tick(2.0);
-        counters.tick(2.0);
+        counters.record_error("r", "bad");
+        counters.update_rate(2.0);
+        counters.update_rate(2.0);
         let Rate { current, max, average, .. } = counters.rate();
         assert_eq!((counters.sums(), current, max, average), ([0, 1, 19, 0], 0.0, 10.0, 5.0));
-        assert!(counters.times().ends_with_error);
-        counters.count(Count::Queued);
-        assert!(counters.times().ends_with_error, "the queue knows the outcome");
-        counters.count(Count::Success);
-        assert!(!counters.times().ends_with_error);
+        assert!(counters.outcome_times().ends_with_error);
+        counters.count(RunOutcome::Queued);
+        assert!(counters.outcome_times().ends_with_error, "the queue knows the outcome");
+        counters.count(RunOutcome::Success);
+        assert!(!counters.outcome_times().ends_with_error);
         counters.reset();
         assert_eq!((counters.sums(), counters.last_error()), ([0; 4], None));
     }

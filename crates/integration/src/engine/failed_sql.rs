@@ -1,12 +1,12 @@
 //! The events on which the statement of a rule with `at_least_once` has failed (ADR 0067).
 //!
-//! Such an event is a record of the buffer `sql:RULE`, whose sink is the rule itself. The sink rejects a new record with its error, which
-//! makes it a dead letter. It runs the present statement on one that is sent again.
+//! Such an event becomes a record in the buffer `sql:RULE`, whose sink is the rule itself. The sink rejects a new record
+//! with its error, which makes it a dead letter. When a dead letter is resent, the sink runs the current statement on it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::Trigger;
+use broker::replicated::RecordTrigger;
 use mqtt::{Epoch, QoS};
 use node::{Admission, Publisher};
 use platform::Clock;
@@ -14,43 +14,43 @@ use rules::{Column, Columns, EventType, Input, Statement, Value};
 use serde_json::json;
 
 use super::action::{RunningAction, run_actions};
-use super::host::{EventHost, Memories};
-use super::output::Output;
+use super::host::{EventHost, KeyValueStores};
+use super::output::ActionOutput;
 use super::rule_set::{events_of, filters_of};
-use super::run::Run;
+use super::run::ActionInput;
 use crate::definition::OnActionFailed;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits, order_key};
-use crate::sinks::data::{FOREIGN, Format, Reader, Writer};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits, order_key};
+use crate::sinks::data::{FOREIGN, Format, PartReader, PartWriter};
 
-/// The name of the buffer is this prefix and the id of the rule.
+/// The buffer for the failed events of a rule is named with this prefix and the rule id.
 pub const SQL_BUFFER: &str = "sql:";
 const BATCH_MAX: usize = 100;
 /// Time for the Raft log to confirm the records and messages of a batch.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes the record of an event. In place of a result `event` has all columns.
-pub(super) fn record(event: &Run<'_>, error: &str) -> Record {
+/// Creates the record for an event on which the SQL failed. `event.result` holds all columns of the event.
+pub(super) fn failed_event_record(event: &ActionInput<'_>, error: &str) -> Record {
     let mut data = Vec::new();
-    let mut parts = Writer::new(Format::FailedSql, &mut data);
-    parts.part(&event.encode());
-    parts.part(error.as_bytes());
-    parts.part(&event.now.0.to_be_bytes());
+    let mut parts = PartWriter::new(Format::FailedSql, &mut data);
+    parts.write_part(&event.encode());
+    parts.write_part(error.as_bytes());
+    parts.write_part(&event.now.0.to_be_bytes());
     Record::new(order_key(event.origin.client_id.as_bytes()), event.now, &data)
 }
 
-/// The parts of such a record.
-struct Failure<'a> {
+/// The decoded record of an event on which the SQL of a rule failed.
+struct FailedEvent<'a> {
     event: Value<'a>,
     error: &'a str,
     time: Epoch,
 }
 
-impl Failure<'_> {
-    fn decode(data: &[u8]) -> Option<Failure<'_>> {
-        let mut parts = Reader::new(Format::FailedSql, data)?;
+impl FailedEvent<'_> {
+    fn decode(data: &[u8]) -> Option<FailedEvent<'_>> {
+        let mut parts = PartReader::new(Format::FailedSql, data)?;
         let (event, error) = (Value::decode(parts.next()?)?, parts.next_text()?);
-        Some(Failure { event, error, time: Epoch(u64::from_be_bytes(parts.next()?.try_into().ok()?)) })
+        Some(FailedEvent { event, error, time: Epoch(u64::from_be_bytes(parts.next()?.try_into().ok()?)) })
     }
 }
 
@@ -70,36 +70,41 @@ impl<'a> Columns<'a> for StoredColumns<'a> {
     }
 }
 
-/// The present version of a rule, as the sink of its failed events.
-pub(super) struct Rerun {
+/// The sink for the failed events of a rule. It runs the current version of the rule on them again.
+pub(super) struct RerunSink {
     pub rule_id: String,
     pub statement: Option<Arc<Statement>>,
     pub actions: Arc<[RunningAction]>,
     pub on_action_failed: OnActionFailed,
     pub node: String,
-    pub memories: Memories,
+    pub memories: KeyValueStores,
     pub publisher: Publisher,
 }
 
-impl Rerun {
-    fn run(&self, record: &Record, output: &mut Output) -> Outcome {
-        let Some(Failure { event, error, time }) = Failure::decode(&record.data) else {
+impl RerunSink {
+    fn run(&self, record: &Record, output: &mut ActionOutput) -> Outcome {
+        let Some(FailedEvent { event, error, time }) = FailedEvent::decode(&record.data) else {
             return Outcome::Rejected(FOREIGN.into());
         };
-        // A dead letter that is sent again gets a new time.
+        // A resent dead letter has a new creation time. Equal times mean a new record, which must become a dead letter.
         if record.created == time {
             return Outcome::Rejected(error.to_owned());
         }
         let Some(statement) = &self.statement else {
             return Outcome::Retry("this node cannot compile the statement".into());
         };
-        let event = Run::decode(&event, Clock::epoch()).ok_or_else(|| FOREIGN.to_owned());
+        let event = ActionInput::decode(&event, Clock::epoch()).ok_or_else(|| FOREIGN.to_owned());
         event
             .and_then(|event| self.evaluate(statement, &event, output))
             .map_or_else(Outcome::Rejected, |()| Outcome::Delivered)
     }
 
-    fn evaluate(&self, statement: &Statement, event: &Run<'_>, output: &mut Output) -> Result<(), String> {
+    fn evaluate(
+        &self,
+        statement: &Statement,
+        event: &ActionInput<'_>,
+        output: &mut ActionOutput,
+    ) -> Result<(), String> {
         let (columns, origin, now) = (StoredColumns(event.result), event.origin, event.now);
         let (event_type, topics) = (columns.event(), statement.topics());
         let is_selected = match origin.message.filter(|_| event_type == EventType::MessagePublish) {
@@ -113,17 +118,18 @@ impl Rerun {
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };
         let results = statement.run(&input, &self.rule_id, &mut host).map_err(|fault| fault.to_string())?;
         let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
-        let runs = results.iter().map(|result| Run { result, origin, now, is_indirect });
+        let runs = results.iter().map(|result| ActionInput { result, origin, now, is_indirect });
         // Each action counts its own error, and has its own dead letters.
         let _ = run_actions(&self.actions, self.on_action_failed, runs, output);
         Ok(())
     }
 
-    /// Returns when a client would have got its PUBACK. The records for the Raft log go first, as only they can be refused.
-    async fn hand_over(&self, mut output: Output) -> Option<()> {
+    /// Passes on the output, and waits for it as for a PUBACK. Records for the Raft log go first, as only they can be
+    /// refused.
+    async fn submit_and_confirm(&self, mut output: ActionOutput) -> Option<()> {
         let records = std::mem::take(&mut output.replicated);
         if !records.is_empty() {
-            self.publisher.record(records).await.ok()?.confirmed().await.then_some(())?;
+            self.publisher.append_records(records).await.ok()?.confirmed().await.then_some(())?;
         }
         output.flush();
         let messages: Vec<_> = std::iter::from_fn(|| output.next_message()).collect();
@@ -139,16 +145,16 @@ impl Rerun {
     }
 }
 
-impl Sink for Rerun {
+impl Sink for RerunSink {
     fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
-            let mut output = Output::default();
-            output.replicated.trigger = Trigger::Published(QoS::AtLeastOnce);
+            let mut output = ActionOutput::default();
+            output.replicated.trigger = RecordTrigger::Published(QoS::AtLeastOnce);
             let outcomes: Vec<_> = batch.iter().map(|record| self.run(record, &mut output)).collect();
             if output.replicated.has_overflowed() {
                 return vec![Outcome::BatchRejected("its records exceed 32 MB".into()); batch.len()];
             }
-            if tokio::time::timeout(CONFIRM_LIMIT, self.hand_over(output)).await == Ok(Some(())) {
+            if tokio::time::timeout(CONFIRM_LIMIT, self.submit_and_confirm(output)).await == Ok(Some(())) {
                 return outcomes;
             }
             vec![
@@ -163,12 +169,12 @@ impl Sink for Rerun {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: 1, batch_max: BATCH_MAX, order: Order::ByLane }
+        SinkLimits { lanes: 1, batch_max: BATCH_MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
-        let event = Failure::decode(data).map(|failure| failure.event).unwrap_or_default();
-        let columns = Run::decode(&event, Epoch(0)).map(|event| event.result);
+        let event = FailedEvent::decode(data).map(|failure| failure.event).unwrap_or_default();
+        let columns = ActionInput::decode(&event, Epoch(0)).map(|event| event.result);
         let text = |name| Some(String::from_utf8_lossy(columns?.get(name)?.as_bytes()?));
         match text("payload") {
             Some(payload) => json!({ "target": text("topic"), "payload": payload }),

@@ -1,4 +1,4 @@
-//! Time, randomness and memory for the functions of rules.
+//! Time, randomness and key-value stores for the functions of rules.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,30 +11,33 @@ use rules::{Host, Memory, MemoryScope};
 const NODE_MEMORY_BYTES: usize = 64 << 20;
 const CONNECTION_MEMORY_BYTES: usize = 64 << 10;
 
-/// The values of `kv_store_put`, which all shards share, and those of `proc_dict_put` for the clients of one shard.
-pub(super) struct Memories {
+/// The key-value stores of rules: one for `kv_store_put` that all shards share, and one per client for `proc_dict_put`.
+pub(super) struct KeyValueStores {
     node: Arc<Mutex<Memory>>,
     pub connections: HashMap<String, Memory>,
 }
 
-/// The host for one event.
+/// The [`Host`] that gives rules the time, random numbers and stored values while they process one event.
 pub(super) struct EventHost<'a> {
     pub node: &'a str,
     pub client_id: &'a str,
-    pub memories: &'a mut Memories,
+    pub memories: &'a mut KeyValueStores,
 }
 
-impl Memories {
-    pub fn new() -> Memories {
-        Memories { node: Arc::new(Mutex::new(Memory::new(NODE_MEMORY_BYTES))), connections: HashMap::new() }
+impl KeyValueStores {
+    pub fn new() -> KeyValueStores {
+        KeyValueStores {
+            node: Arc::new(Mutex::new(Memory::new(NODE_MEMORY_BYTES))),
+            connections: HashMap::new(),
+        }
     }
 
-    pub fn for_another_shard(&self) -> Memories {
-        Memories { node: self.node.clone(), connections: HashMap::new() }
+    pub fn for_another_shard(&self) -> KeyValueStores {
+        KeyValueStores { node: self.node.clone(), connections: HashMap::new() }
     }
 
-    /// Forgets the values of the client of an event, unless it is still connected.
-    pub fn end_event(&mut self, event: &Event<'_>, client_id: &str) {
+    /// Deletes the stored values of the event's client, unless that client is still connected.
+    pub fn forget_if_disconnected(&mut self, event: &Event<'_>, client_id: &str) {
         let is_connected = match *event {
             Event::Published { client: Some(client), .. }
             | Event::Dropped { client: Some(client), .. }
@@ -63,11 +66,11 @@ impl Host for EventHost<'_> {
         platform::format::utc_offset(unix_seconds) as i32
     }
 
-    fn node(&self) -> &str {
+    fn node_name(&self) -> &str {
         self.node
     }
 
-    fn memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
         match scope {
             MemoryScope::Node => access(&mut self.memories.node.lock()),
             MemoryScope::Connection => {

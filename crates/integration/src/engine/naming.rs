@@ -1,27 +1,28 @@
-//! The words by which alarms name a rule and its actions. A generated id tells an operator nothing.
+//! Readable names of rules and actions for alarm texts, because a generated id tells an operator nothing.
 
 use crate::catalog;
 use crate::definition::{Action, Rule};
-use crate::delivery::Subject;
+use crate::delivery::AlarmSubject;
 
 const DESCRIPTION_CHARS_MAX: usize = 60;
 
-/// Such as `action 2 (Data to Redis, cache) of rule readings`. An id that the author has chosen replaces the position.
-pub(super) fn of_action(rule: &Rule, action: &Action) -> Subject {
-    let name =
-        position(&rule.actions, &action.id).filter(|_| !action.has_own_name()).unwrap_or(action.id.clone());
+/// Names an action, as in `action 2 (Data to Redis, cache) of rule readings`. A user-chosen id replaces the number.
+pub(super) fn action_subject(rule: &Rule, action: &Action) -> AlarmSubject {
+    let name = position(&rule.actions, &action.id)
+        .filter(|_| !action.has_user_chosen_id())
+        .unwrap_or(action.id.clone());
     let kind = catalog::action_type(&action.name).map_or(&*action.name, |kind| kind.title[0]);
     let resource = action.resource().unwrap_or_default();
-    let title = format!("action {name} ({kind}, {resource}) of rule {}", name_of(rule));
-    Subject { rule: rule.id.clone(), title }
+    let title = format!("action {name} ({kind}, {resource}) of rule {}", rule_display_name(rule));
+    AlarmSubject { rule: rule.id.clone(), title }
 }
 
-pub(super) fn of_statement(rule: &Rule) -> Subject {
-    Subject { rule: rule.id.clone(), title: format!("the SQL of rule {}", name_of(rule)) }
+pub(super) fn statement_subject(rule: &Rule) -> AlarmSubject {
+    AlarmSubject { rule: rule.id.clone(), title: format!("the SQL of rule {}", rule_display_name(rule)) }
 }
 
-/// A generated id is followed by the description.
-fn name_of(rule: &Rule) -> String {
+/// Names a rule by its id. If the id is generated, the description of the rule is appended.
+fn rule_display_name(rule: &Rule) -> String {
     let description: String =
         rule.description.chars().take_while(|it| !it.is_control()).take(DESCRIPTION_CHARS_MAX).collect();
     if rule.id.starts_with("rule:") && !description.is_empty() {
@@ -31,7 +32,7 @@ fn name_of(rule: &Rule) -> String {
     }
 }
 
-/// `2.1` is the first fallback of the second action.
+/// The position of an action in its rule. For example, `2.1` is the first fallback of the second action.
 fn position(actions: &[Action], id: &str) -> Option<String> {
     actions.iter().zip(1..).find_map(|(action, number)| {
         if action.id == id {
@@ -54,9 +55,9 @@ mod tests {
         let actions = vec![action("store", vec![]), action("", vec![action("", vec![])])];
         let mut rule =
             Rule { id: "rule:1f".into(), description: "Ovens\nand more".into(), actions, ..Rule::default() };
-        rule.name_actions(None);
+        rule.assign_action_ids(None);
         assert_eq!(
-            Vec::from_iter(rule.all_actions().map(|action| of_action(&rule, action).title)),
+            Vec::from_iter(rule.all_actions().map(|action| action_subject(&rule, action).title)),
             ["store", "2", "2.1"]
                 .map(|name| format!("action {name} (Data to Redis, db) of rule rule:1f \"Ovens\""))
         );

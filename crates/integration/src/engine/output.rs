@@ -1,47 +1,48 @@
-//! The messages and records that actions have made on one thread, until they are handed over. This also bounds the branches of `republish`.
+//! Collects the messages and records that actions produce on one thread. It also limits the fan-out of `republish` chains.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use broker::replicated::{Records, Trigger};
+use broker::replicated::{RecordTrigger, Records};
 use mqtt::{Epoch, Message, QoS};
-use node::Hold;
+use node::AckHold;
 
 use super::republish::DEPTH_MAX;
-use crate::delivery::{Dating, Queue, Record};
+use crate::delivery::{Queue, Record, StampTiming};
 
-/// Further messages that all chains together may branch into, beyond [`DEPTH_MAX`] for each.
+/// Maximum number of extra messages that all `republish` chains together may produce, beyond [`DEPTH_MAX`] per chain.
 const BRANCHES_MAX: usize = 10_000;
-/// Memory of the messages that wait to be published.
+/// Memory limit for the republished messages that wait to be published.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Records are handed over before the end of the turn if they have so many bytes, or are for so many queues.
+/// Collected records are flushed early when they reach this many bytes, or belong to `QUEUES_MAX` queues.
 const RECORD_BYTES_MAX: usize = 256 << 10;
 const QUEUES_MAX: usize = 16;
-/// Memory of a message or record besides its content.
+/// The memory overhead of a message or record, in addition to its content.
 const ENTRY_BYTES: usize = 64;
 
 #[derive(Default)]
-pub(super) struct Output {
-    /// For rendering.
+pub(super) struct ActionOutput {
+    /// A reusable buffer for rendering templates.
     pub scratch: Vec<u8>,
     messages: VecDeque<Message>,
     message_bytes: usize,
-    /// One of these messages is being published.
+    /// Whether a republished message is being published now, so that new messages continue its chain.
     is_in_chain: bool,
-    /// First messages of chains, and later ones, since the list was last empty.
+    /// The numbers of messages that started a chain (`roots`) or continued one (`descendants`) since `messages` was last
+    /// empty.
     roots: usize,
     descendants: usize,
     records: Vec<(Arc<Queue>, Vec<Record>)>,
     record_bytes: usize,
-    /// Of the records that follow, if their event is one whose order is kept.
-    pub dating: Option<Dating>,
+    /// The timing of the ordering timestamp for the next records. `None` if their event is not ordered across actions.
+    pub dating: Option<StampTiming>,
     /// The records for the Raft log.
     pub replicated: Records,
-    /// The queues of `sync` actions that have not got their hold yet, with the times of their records.
+    /// The queues of `sync` actions that must still delay the acknowledgement, each with the creation time of its record.
     awaited: Vec<(Arc<Queue>, Epoch)>,
 }
 
-impl Output {
+impl ActionOutput {
     pub fn publish(&mut self, message: Message) -> Result<(), String> {
         let is_branching =
             self.is_in_chain && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
@@ -54,7 +55,7 @@ impl Output {
         Ok(())
     }
 
-    /// Takes the next message. Messages that come before the next call continue its chain.
+    /// Takes the next message to publish. Messages that are added before the next call belong to the chain of this message.
     #[inline]
     pub fn next_message(&mut self) -> Option<Message> {
         let Some(message) = self.messages.pop_front() else {
@@ -66,7 +67,7 @@ impl Output {
         Some(message)
     }
 
-    /// Sends the record whose data is in `scratch`. One for the Raft log needs no memory of its own.
+    /// Sends the record whose data is in `scratch`. A record for the Raft log needs no separate allocation.
     pub fn send_rendered(&mut self, queue: &Arc<Queue>, key: u64, created: Epoch, fallback: Box<[u8]>) {
         let parts = [&self.scratch[..], &fallback[..]];
         if self.dating.is_some() || !queue.replicate_parts(key, created, parts, &mut self.replicated) {
@@ -83,7 +84,7 @@ impl Output {
                     .into_iter()
                     .for_each(|record| queue.push(record))
             };
-            return gate.stamp(record, dating, push);
+            return gate.stamp_and_push(record, dating, push);
         }
         let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
@@ -96,21 +97,22 @@ impl Output {
         }
     }
 
-    /// Asks that the acknowledgement of the message waits for the last record of a queue.
-    pub fn await_answer(&mut self, queue: &Arc<Queue>, created: Epoch) {
-        if matches!(self.replicated.trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce) {
+    /// Requests that the acknowledgement of the current message waits until the sink answers the last record of a queue.
+    pub fn request_delayed_ack(&mut self, queue: &Arc<Queue>, created: Epoch) {
+        if matches!(self.replicated.trigger, RecordTrigger::Published(qos) if qos > QoS::AtMostOnce) {
             self.awaited.retain(|(other, _)| !Arc::ptr_eq(other, queue));
             self.awaited.push((queue.clone(), created));
             self.replicated.wants_hold = true;
         }
     }
 
-    pub fn hold(&mut self, hold: &Arc<Hold>) {
+    pub fn pass_hold_to_queues(&mut self, hold: &Arc<AckHold>) {
         self.flush();
-        self.awaited.drain(..).for_each(|(queue, created)| queue.hold(created, hold.clone()));
+        self.awaited.drain(..).for_each(|(queue, created)| queue.delay_ack(created, hold.clone()));
     }
 
-    /// Messages without a client get no hold.
+    /// Flushes at the end of a shard's loop iteration. Discards delay requests of messages that have no client to
+    /// acknowledge.
     pub fn end_turn(&mut self) {
         self.flush();
         self.awaited.clear();
@@ -134,7 +136,7 @@ mod tests {
     #[test]
     fn each_chain_that_branches_ends() {
         let message = plain_message("a", "t", QoS::AtMostOnce, b"", Epoch(0)).to_message();
-        let mut output = Output::default();
+        let mut output = ActionOutput::default();
         for (branches, expected) in [(100, 1 + BRANCHES_MAX + 8), (0, 1), (2, 1 + BRANCHES_MAX + 8)] {
             output.publish(message.clone()).unwrap();
             let mut published = 0;

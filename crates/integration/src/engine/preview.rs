@@ -1,4 +1,4 @@
-//! The records that the actions of a rule would send. The real encoders write them, and no queue or connection gets them.
+//! Previews the records that the actions of a rule would send. The real encoders render them, but nothing is queued or sent.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, json};
 
-use super::action::Effect;
+use super::action::CompiledAction;
 use super::republish::plain_message;
-use super::resource::Unavailable;
-use super::run::Run;
-use crate::component::Origin;
+use super::resource::UnavailableSink;
+use super::run::ActionInput;
+use crate::component::ResultOrigin;
 use crate::definition::{Action, OnActionFailed, Resource, Rule};
 use crate::delivery::Sink;
 use crate::environment::Environment;
 use crate::record_id::RecordId;
 
-/// Limits of an answer: results of `FOREACH`, actions with their fallbacks, and bytes of each text.
+/// Limits of a preview: the number of `FOREACH` results, the number of actions and fallbacks, and the bytes of each text.
 const RESULTS_MAX: usize = 10;
 const ACTIONS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -51,67 +51,78 @@ pub struct Sent {
 }
 
 /// A resource with its sink.
-type Opened = (Resource, Arc<dyn Sink>);
+type ResourceWithSink = (Resource, Arc<dyn Sink>);
 
 pub(super) struct Previewer<'a> {
     pub environment: Environment,
-    pub resource: &'a dyn Fn(&str) -> Option<Opened>,
+    pub resource: &'a dyn Fn(&str) -> Option<ResourceWithSink>,
 }
 
 impl Previewer<'_> {
-    /// `columns` are those of the example event.
-    pub fn rule(&self, rule: &Rule, columns: &Object<'_>, results: &[Value<'_>]) -> Vec<ActionPreview> {
+    /// Previews all actions of a rule for the given results. `columns` are the columns of the example event.
+    pub fn preview_rule(
+        &self,
+        rule: &Rule,
+        columns: &Object<'_>,
+        results: &[Value<'_>],
+    ) -> Vec<ActionPreview> {
         let now = Clock::epoch();
         let client_id = columns.get(b"clientid").and_then(Value::as_str).unwrap_or_default();
-        let origin = Origin { client_id, message: message_of(columns, now), ..Origin::default() };
+        let origin = ResultOrigin { client_id, message: message_of(columns, now), ..ResultOrigin::default() };
         let runs: Vec<_> = results
             .iter()
             .take(RESULTS_MAX)
-            .map(|result| Run { result, origin, now, is_indirect: false })
+            .map(|result| ActionInput { result, origin, now, is_indirect: false })
             .collect();
-        let mut all = self.actions(&rule.actions, &runs, &mut { ACTIONS_MAX });
+        let mut all = self.preview_actions(&rule.actions, &runs, &mut { ACTIONS_MAX });
         if rule.on_action_failed == OnActionFailed::Stop {
             stop_at_first_error(&mut all);
         }
         all
     }
 
-    fn actions(&self, actions: &[Action], runs: &[Run<'_>], left: &mut usize) -> Vec<ActionPreview> {
+    fn preview_actions(
+        &self,
+        actions: &[Action],
+        runs: &[ActionInput<'_>],
+        left: &mut usize,
+    ) -> Vec<ActionPreview> {
         let preview = |action: &Action| {
             *left = left.checked_sub(1)?;
-            let sends = self.sends(action, runs);
+            let sends = self.preview_records(action, runs);
             Some(ActionPreview {
                 name: action.name.clone(),
                 error: sends.as_ref().err().cloned(),
                 sends: sends.unwrap_or_default(),
-                fallbacks: self.actions(&action.fallbacks, runs, left),
+                fallbacks: self.preview_actions(&action.fallbacks, runs, left),
             })
         };
         actions.iter().map_while(preview).collect()
     }
 
-    fn sends(&self, action: &Action, runs: &[Run<'_>]) -> Result<Vec<Sent>, String> {
+    fn preview_records(&self, action: &Action, runs: &[ActionInput<'_>]) -> Result<Vec<Sent>, String> {
         let (resource, sink) = action.resource().and_then(self.resource).unzip();
-        let (effect, _) = Effect::compile(action, resource.as_ref(), &self.environment)?;
-        if let Some(Unavailable(why)) = sink.as_deref().and_then(|sink| (sink as &dyn Any).downcast_ref()) {
+        let (effect, _) = CompiledAction::compile(action, resource.as_ref(), &self.environment)?;
+        if let Some(UnavailableSink(why)) = sink.as_deref().and_then(|sink| (sink as &dyn Any).downcast_ref())
+        {
             return Err(why.clone());
         }
-        let describe = |run: &Run<'_>| -> Result<Option<Sent>, String> {
+        let describe = |run: &ActionInput<'_>| -> Result<Option<Sent>, String> {
             let mut data = Vec::new();
             Ok(match (&effect, &sink) {
-                (Effect::Send(sender), Some(sink)) => {
+                (CompiledAction::Send(sender), Some(sink)) => {
                     sender.render(run, RecordId::next(run.now), &mut data)?;
                     let shown = sender.sink(sink.clone()).describe(&data);
                     let text = |name: &str| shown[name].as_str().unwrap_or_default();
                     Some(Sent::new(text("target"), text("payload"), sender.details(&data)))
                 }
-                (Effect::Republish(republish), _) => {
-                    let message = republish.message(&action.name, run, &mut data)?;
+                (CompiledAction::Republish(republish), _) => {
+                    let message = republish.build_message(&action.name, run, &mut data)?;
                     let MessageRef { topic, payload, qos, retain, .. } = message.view();
                     let details = json!({"qos": qos as u8, "retain": retain});
                     Some(Sent::new(topic, &String::from_utf8_lossy(payload), details))
                 }
-                (Effect::Inspect, _) => Some(Sent::new("log", &run.result.to_json(), json!({}))),
+                (CompiledAction::Inspect, _) => Some(Sent::new("log", &run.result.to_json(), json!({}))),
                 _ => None,
             })
         };
@@ -131,7 +142,7 @@ impl Sent {
     }
 }
 
-/// Removes the records of the later actions and results, which do not run.
+/// Removes the previews of all actions and results after the first error, because they would not run.
 fn stop_at_first_error(actions: &mut [ActionPreview]) {
     let failures = actions
         .iter()
@@ -143,7 +154,7 @@ fn stop_at_first_error(actions: &mut [ActionPreview]) {
     }
 }
 
-/// The message of an example event, if its kind has one.
+/// Builds the message of an example event. Returns `None` if this kind of event has no message.
 fn message_of<'a>(columns: &'a Object<'_>, now: Epoch) -> Option<MessageRef<'a>> {
     let (topic, payload) = (columns.get(b"topic")?.as_str()?, columns.get(b"payload")?.as_bytes());
     let qos = match columns.get(b"qos") {

@@ -3,24 +3,24 @@
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use rules::{Escape, Template, Value};
 
-use super::run::Run;
+use super::run::ActionInput;
 use crate::form::Params;
 
-/// The longest chain of messages of which each is republished from the one before.
+/// Maximum length of a chain of messages in which each message is republished from the previous message.
 pub(super) const DEPTH_MAX: u8 = 8;
 
 pub(super) struct Republish {
     topic: Template,
     payload: Template,
-    /// `None`: that of the original.
-    qos: Option<Flag<QoS>>,
-    retain: Flag<bool>,
+    /// The QoS of the new message. `None` keeps the QoS of the original message.
+    qos: Option<ConstantOrTemplate<QoS>>,
+    retain: ConstantOrTemplate<bool>,
 }
 
 type Parse<T> = fn(&[u8]) -> Result<T, &'static str>;
 
-/// A constant or a placeholder.
-enum Flag<T> {
+/// A parameter of `republish` that is either a constant or a placeholder.
+enum ConstantOrTemplate<T> {
     Constant(T),
     Template(Template, Parse<T>),
 }
@@ -33,14 +33,21 @@ impl Republish {
         Ok(Republish {
             topic: template("target_topic", Escape::Topic)?,
             payload: template("payload_tmpl", Escape::Body)?,
-            qos: (target_qos != "-1").then(|| Flag::compile(&target_qos, qos)).transpose()?,
-            retain: Flag::compile(&params.scalar("target_retain"), retain)?,
+            qos: (target_qos != "-1")
+                .then(|| ConstantOrTemplate::compile(&target_qos, parse_qos))
+                .transpose()?,
+            retain: ConstantOrTemplate::compile(&params.scalar("target_retain"), parse_retain)?,
         })
     }
 
-    /// Builds the message of the action `id`. `scratch` is empty.
-    pub fn message(&self, id: &str, run: &Run<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
-        let (&Run { result, origin, now, .. }, mark) = (run, next_mark(id, run)?);
+    /// Builds the message that the action `id` republishes. `scratch` must be empty.
+    pub fn build_message(
+        &self,
+        id: &str,
+        run: &ActionInput<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> Result<Message, String> {
+        let (&ActionInput { result, origin, now, .. }, mark) = (run, next_loop_marker(id, run)?);
         let qos = match &self.qos {
             Some(qos) => qos.value(result, scratch)?,
             None => origin.message.map_or(QoS::AtMostOnce, |message| message.qos),
@@ -57,9 +64,10 @@ impl Republish {
     }
 }
 
-/// Returns the mark behind the publisher's name, by which a loop ends on any thread and node: U+0000, `i` if the chain has an indirect
-/// step or else `r`, and the position in the chain as a digit. A second indirect step is refused, as each multiplies by the subscribers.
-fn next_mark(id: &str, run: &Run<'_>) -> Result<[u8; 3], String> {
+/// Returns the suffix of the publisher name that detects loops across threads and nodes: U+0000, then `i` if the chain has
+/// an indirect step (a delivery or drop event) or else `r`, then the position in the chain as a digit. A second indirect
+/// step is refused, because each such step multiplies the messages by the number of subscribers.
+fn next_loop_marker(id: &str, run: &ActionInput<'_>) -> Result<[u8; 3], String> {
     let (earlier, was_indirect, depth) = match run.origin.message.map(|message| message.publisher) {
         Some([earlier @ .., 0, kind @ (b'i' | b'r'), digit @ b'1'..=b'9']) => {
             (earlier, *kind == b'i', digit - b'0')
@@ -89,19 +97,19 @@ pub(super) fn plain_message<'a>(
     MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher }
 }
 
-impl<T: Copy> Flag<T> {
-    fn compile(text: &str, parse: Parse<T>) -> Result<Flag<T>, String> {
+impl<T: Copy> ConstantOrTemplate<T> {
+    fn compile(text: &str, parse: Parse<T>) -> Result<ConstantOrTemplate<T>, String> {
         if text.starts_with("${") && text.ends_with('}') {
-            return Ok(Flag::Template(Template::new(text, Escape::Plain)?, parse));
+            return Ok(ConstantOrTemplate::Template(Template::new(text, Escape::Plain)?, parse));
         }
-        Ok(Flag::Constant(parse(text.as_bytes())?))
+        Ok(ConstantOrTemplate::Constant(parse(text.as_bytes())?))
     }
 
-    /// Leaves `scratch` empty.
+    /// Returns the constant, or renders and parses the placeholder. Leaves `scratch` empty.
     fn value(&self, result: &Value<'_>, scratch: &mut Vec<u8>) -> Result<T, String> {
         match self {
-            Flag::Constant(value) => Ok(*value),
-            Flag::Template(template, parse) => {
+            ConstantOrTemplate::Constant(value) => Ok(*value),
+            ConstantOrTemplate::Template(template, parse) => {
                 template.render(result, scratch)?;
                 parse(scratch.drain(..).as_slice())
                     .map_err(|why| format!("{why}; the rule has to select its placeholder"))
@@ -110,7 +118,7 @@ impl<T: Copy> Flag<T> {
     }
 }
 
-fn qos(text: &[u8]) -> Result<QoS, &'static str> {
+fn parse_qos(text: &[u8]) -> Result<QoS, &'static str> {
     match text {
         b"0" => Ok(QoS::AtMostOnce),
         b"1" => Ok(QoS::AtLeastOnce),
@@ -119,7 +127,7 @@ fn qos(text: &[u8]) -> Result<QoS, &'static str> {
     }
 }
 
-fn retain(text: &[u8]) -> Result<bool, &'static str> {
+fn parse_retain(text: &[u8]) -> Result<bool, &'static str> {
     match text {
         b"true" | b"1" => Ok(true),
         b"false" | b"0" => Ok(false),

@@ -1,4 +1,4 @@
-//! A running resource: its sink, and its health. The health only informs; it decides about no record.
+//! A running resource: its sink and its health status. The status is informational, and does not affect delivery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use tokio::task::JoinHandle;
 use super::status::ResourceStatus;
 use crate::catalog;
 use crate::definition::Resource;
-use crate::delivery::{BoxFuture, Delivery, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Delivery, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 use crate::environment::Environment;
 use crate::fault_kind::FaultKind;
 use crate::source::{self, RunningSource, Sources};
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// A query waits so long for a check, and then takes the result of the last one.
+/// Maximum time that a status query waits for a health check. After that it uses the result of the previous check.
 const QUERY_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct RunningResource {
     pub definition: Resource,
-    /// False if this node lacks something for it, such as a certificate file.
+    /// False if this node could not open the resource, for example because a certificate file is missing.
     pub is_open: bool,
     pub health: Arc<Health>,
     checking: JoinHandle<()>,
@@ -32,7 +32,7 @@ pub(super) struct RunningResource {
 
 pub(super) struct Health {
     pub sink: Arc<dyn Sink>,
-    /// With the time of its check.
+    /// The error of the last health check, with the time of that check.
     last_error: Mutex<Option<(String, u64)>>,
     source: Mutex<Option<RunningSource>>,
     wants_check: Arc<Notify>,
@@ -47,8 +47,8 @@ struct Alarm {
     type_name: String,
 }
 
-/// Stands in for a sink that cannot be opened, so that records wait for it.
-pub(super) struct Unavailable(pub String);
+/// A placeholder for a sink that cannot be opened. It asks for retries, so that the records stay buffered.
+pub(super) struct UnavailableSink(pub String);
 
 pub(super) fn open(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let kind = catalog::resource_type(&resource.type_name)?;
@@ -66,7 +66,7 @@ impl RunningResource {
             (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
         let is_open = opened.is_ok();
         let health = Arc::new(Health {
-            sink: opened.unwrap_or_else(|why| Arc::new(Unavailable(why))),
+            sink: opened.unwrap_or_else(|why| Arc::new(UnavailableSink(why))),
             last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
@@ -87,11 +87,11 @@ impl RunningResource {
         RunningResource { definition, is_open, health, checking }
     }
 
-    /// If the resource is a source, it runs among `sources` from now on. `None` ends it.
-    pub fn switch_source(&self, sources: Option<&Sources>) {
+    /// Starts the resource as one of `sources`, if it is a source and is not running yet. `None` stops the source.
+    pub fn start_or_stop_source(&self, sources: Option<&Sources>) {
         let Health { sink, source, wants_check, .. } = &*self.health;
         let mut running = source.lock();
-        *running = sources.zip(source::of(&**sink)).map(|(sources, source)| {
+        *running = sources.zip(source::as_source(&**sink)).map(|(sources, source)| {
             running.take().unwrap_or_else(|| sources.start(&self.definition.id, source, wants_check.clone()))
         });
     }
@@ -100,33 +100,33 @@ impl RunningResource {
 impl Drop for RunningResource {
     fn drop(&mut self) {
         self.checking.abort();
-        self.switch_source(None);
+        self.start_or_stop_source(None);
         if let Some(alarm) = self.health.alarm.lock().take() {
-            alarm.control.deactivate(&alarm.name);
+            alarm.control.deactivate_alarm(&alarm.name);
         }
     }
 }
 
 impl Health {
-    pub fn last(&self) -> ResourceStatus {
+    pub fn last_status(&self) -> ResourceStatus {
         let (last_error, last_error_at) = self.last_error.lock().clone().unzip();
-        let fault = last_error.as_deref().map(FaultKind::of);
+        let fault = last_error.as_deref().map(FaultKind::from_error_text);
         let source = self.source.lock().as_ref().map(RunningSource::metrics);
         ResourceStatus { is_alive: last_error.is_none(), last_error, last_error_at, fault, source }
     }
 
-    /// Checks the resource now, if it answers quickly.
+    /// Runs a health check and returns its result, or the previous result if the check is slow.
     pub async fn status(self: Arc<Self>, delivery: &Delivery) -> ResourceStatus {
         let checked = self.clone();
         let _ = delivery.spawn(async move { tokio::time::timeout(QUERY_WAIT, checked.check()).await }).await;
-        self.last()
+        self.last_status()
     }
 
     pub async fn check(&self) -> ResourceStatus {
         let last_error = self.sink.check().await.err();
         match (&*self.alarm.lock(), &last_error) {
             (Some(Alarm { control, name, id, type_name }), Some(error)) => {
-                let fault = FaultKind::of(error);
+                let fault = FaultKind::from_error_text(error);
                 let details = json!({"id": id, "type": type_name, "error": error, "fault": fault});
                 let message = match fault {
                     FaultKind::LoginRefused => format!("Resource {type_name}({id}) refuses the login"),
@@ -134,15 +134,15 @@ impl Health {
                 };
                 control.update_alarm(name, details, message);
             }
-            (Some(alarm), None) => alarm.control.deactivate(&alarm.name),
+            (Some(alarm), None) => alarm.control.deactivate_alarm(&alarm.name),
             (None, _) => {}
         }
         *self.last_error.lock() = last_error.map(|error| (error, Clock::epoch().0));
-        self.last()
+        self.last_status()
     }
 }
 
-impl Sink for Unavailable {
+impl Sink for UnavailableSink {
     fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async { batch.iter().map(|_| Outcome::Retry(self.0.clone())).collect() })
     }
@@ -152,7 +152,7 @@ impl Sink for Unavailable {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: 1, batch_max: 1, order: Order::ByLane }
+        SinkLimits { lanes: 1, batch_max: 1, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, _: &[u8]) -> serde_json::Value {

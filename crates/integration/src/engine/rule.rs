@@ -1,4 +1,4 @@
-//! A running rule, and how its definition becomes one.
+//! A running rule, and the builder that creates it from its definition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,49 +6,50 @@ use std::time::Duration;
 
 use rules::Statement;
 
-use super::action::{Effect, RunningAction, run_late, with_fallbacks};
+use super::action::{CompiledAction, RunningAction, run_deferred_fallbacks, with_fallbacks};
 use super::counters::Counters;
-use super::failed_sql::{Rerun, SQL_BUFFER};
-use super::host::Memories;
+use super::failed_sql::{RerunSink, SQL_BUFFER};
+use super::host::KeyValueStores;
 use super::naming;
-use super::output::Output;
-use super::resource::{RunningResource, Unavailable};
-use super::rule_set::{dating, events_of};
+use super::output::ActionOutput;
+use super::resource::{RunningResource, UnavailableSink};
+use super::rule_set::{events_of, stamp_timing};
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use crate::definition::{Action, Rule};
-use crate::delivery::{Delivery, LetterLimit, OnFailure, Queue, QueueOptions, Storage};
+use crate::delivery::{DeadLetterLimit, Delivery, OnFailure, Queue, QueueOptions, Storage};
 use crate::environment::Environment;
 use crate::form::Params;
 
-/// The time to live of records whose action has fallbacks: without one an outage would never start them.
+/// The default time to live for records of an action with fallbacks. Without it, an outage would never trigger the
+/// fallbacks.
 const FALLBACK_TTL: Duration = Duration::from_secs(45);
 
 pub(super) struct RunningRule {
     pub definition: Rule,
-    /// `None` if only a newer node can compile it.
+    /// The compiled SQL. `None` if only a node of a newer release can compile it.
     pub statement: Option<Arc<Statement>>,
     pub actions: Arc<[RunningAction]>,
     pub counters: Arc<Counters>,
-    /// For the events on which the statement fails. It takes new ones only while an action has `at_least_once`.
+    /// The queue for events on which the statement fails. New events are added only while an action has `at_least_once`.
     pub failed_sql: Option<Arc<Queue>>,
 }
 
-pub(super) struct Builder<'a> {
+pub(super) struct RuleBuilder<'a> {
     pub resources: &'a BTreeMap<String, RunningResource>,
     pub environment: &'a Environment,
     pub delivery: &'a Delivery,
     /// For fallbacks, which run outside the shards.
     pub publisher: &'a node::Publisher,
-    pub memories: &'a Memories,
+    pub memories: &'a KeyValueStores,
 }
 
 /// The place of an action in its rule.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct ActionPosition<'a> {
     rule: &'a Rule,
-    /// 0, or one more than that of the action whose fallback it is.
+    /// The fallback nesting level: 0 for an action of the rule, 1 for its fallbacks, and so on.
     level: usize,
-    /// It gets events whose order is kept across the actions of a resource.
+    /// Whether the action gets events that are kept in order across all actions of a resource.
     has_stamps: bool,
 }
 
@@ -61,25 +62,26 @@ impl RunningRule {
         self.all_actions().map(|action| &action.counters).chain([&self.counters])
     }
 
-    /// The queue for the events on which the statement fails, if the rule promises to keep them.
-    pub fn promised_queue(&self) -> Option<&Arc<Queue>> {
-        self.failed_sql.as_ref().filter(|queue| queue.buffer().is_some())
+    /// The queue for the events on which the statement fails, if the rule must keep them because of `at_least_once`.
+    pub fn durable_failed_sql_queue(&self) -> Option<&Arc<Queue>> {
+        self.failed_sql.as_ref().filter(|queue| queue.replicated_buffer().is_some())
     }
 
     pub fn action(&self, id: &str) -> Option<&RunningAction> {
         self.all_actions().find(|action| action.id == id)
     }
 
-    /// Takes the errors of the parts for mended that differ in the `new` version, or whose resource has `changed`.
-    pub fn note_changes(&self, new: &Rule, changed: &BTreeSet<String>) {
+    /// Marks the errors of the SQL and of each action as resolved if it differs in `new`, or if its resource is in
+    /// `changed`.
+    pub fn resolve_errors_of_changed(&self, new: &Rule, changed: &BTreeSet<String>) {
         let has_new_sql = self.definition.rawsql != new.rawsql;
         if has_new_sql {
-            self.counters.note_change();
+            self.counters.mark_errors_resolved();
         }
         for (old, running) in self.definition.all_actions().zip(self.all_actions()) {
             let is_same = new.all_actions().any(|action| action == old);
             if has_new_sql || !is_same || old.resource().is_some_and(|id| changed.contains(id)) {
-                running.counters.note_change();
+                running.counters.mark_errors_resolved();
             }
         }
     }
@@ -103,16 +105,18 @@ impl RunningRule {
     }
 }
 
-impl Builder<'_> {
-    /// The rule inherits the counters and the waiting records of its `earlier` version.
-    pub fn rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
+impl RuleBuilder<'_> {
+    /// Builds a running rule. It inherits the counters and the buffered records of its `earlier` version.
+    pub fn build_rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
         let statement = Statement::compile(&definition.rawsql)
-            .map_err(|why| counters.fail(&definition.id, &why.to_string()));
-        let has_stamps =
-            statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| dating(event).is_some()));
-        let place = Place { rule: &definition, level: 0, has_stamps };
-        let actions = definition.actions.iter().map(|action| self.action(place, action, earlier)).collect();
+            .map_err(|why| counters.record_error(&definition.id, &why.to_string()));
+        let has_stamps = statement
+            .as_ref()
+            .is_ok_and(|it| events_of(it.topics()).any(|event| stamp_timing(event).is_some()));
+        let place = ActionPosition { rule: &definition, level: 0, has_stamps };
+        let actions =
+            definition.actions.iter().map(|action| self.build_action(place, action, earlier)).collect();
         let rule = RunningRule {
             statement: statement.ok().map(Arc::new),
             actions,
@@ -120,21 +124,21 @@ impl Builder<'_> {
             definition,
             failed_sql: None,
         };
-        RunningRule { failed_sql: self.failed_sql(&rule), ..rule }
+        RunningRule { failed_sql: self.open_failed_sql_queue(&rule), ..rule }
     }
 
-    /// Each rule with a buffer has this queue, so that its dead letters outlive a change to `best_effort`.
-    fn failed_sql(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
+    /// Opens the queue for SQL failures. Every rule with a buffer has it, so dead letters survive a change to `best_effort`.
+    fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
         let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
-        let bytes_max = queues().map(|queue| queue.options().letter_limit().bytes()).max()?;
-        let is_promised = queues().any(|queue| queue.buffer().is_some());
+        let bytes_max = queues().map(|queue| queue.options().dead_letter_limit().bytes()).max()?;
+        let is_promised = queues().any(|queue| queue.replicated_buffer().is_some());
         let options = QueueOptions {
             storage: if is_promised { Storage::Replicated } else { Storage::Memory },
-            letter_limit: Some(LetterLimit::KeepNewest(bytes_max)),
-            subject: Some(naming::of_statement(&rule.definition)),
+            letter_limit: Some(DeadLetterLimit::KeepNewest(bytes_max)),
+            subject: Some(naming::statement_subject(&rule.definition)),
             ..QueueOptions::default()
         };
-        let sink = Rerun {
+        let sink = RerunSink {
             rule_id: rule.definition.id.clone(),
             statement: rule.statement.clone(),
             actions: rule.actions.clone(),
@@ -149,27 +153,40 @@ impl Builder<'_> {
             .map(Arc::new)
     }
 
-    fn action(&self, place: Place<'_>, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
-        let Place { rule, level, has_stamps } = place;
+    fn build_action(
+        &self,
+        place: ActionPosition<'_>,
+        action: &Action,
+        earlier: Option<&RunningRule>,
+    ) -> RunningAction {
+        let ActionPosition { rule, level, has_stamps } = place;
         let fallbacks: Arc<[_]> = action
             .fallbacks
             .iter()
             .map(|fallback| {
-                self.action(Place { rule, level: level + 1, has_stamps: false }, fallback, earlier)
+                self.build_action(
+                    ActionPosition { rule, level: level + 1, has_stamps: false },
+                    fallback,
+                    earlier,
+                )
             })
             .collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
         let compiled =
-            Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
+            CompiledAction::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
-        let titled = |options| QueueOptions { subject: Some(naming::of_action(rule, action)), ..options };
+        let titled =
+            |options| QueueOptions { subject: Some(naming::action_subject(rule, action)), ..options };
         let effect = compiled.and_then(|(effect, params)| {
-            if let (Effect::Send(sender), Some(resource)) = (&effect, resource) {
-                let options =
-                    titled(queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks)));
-                // A publisher that waits for the sink must not wait for a batch too.
+            if let (CompiledAction::Send(sender), Some(resource)) = (&effect, resource) {
+                let options = titled(queue_options(
+                    &params,
+                    &resource.definition.config,
+                    self.fallback_callback(&fallbacks),
+                ));
+                // A publisher that waits for the sink must not also wait for a batch to fill.
                 let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
-                let gate = has_stamps.then(|| self.delivery.gate(&resource.definition.id));
+                let gate = has_stamps.then(|| self.delivery.ordering_gate(&resource.definition.id));
                 queue = Some(Arc::new(self.delivery.open(
                     &name,
                     QueueOptions { level, batch_time, gate, sync_timeout: sender.sync_timeout, ..options },
@@ -179,7 +196,8 @@ impl Builder<'_> {
             Ok(effect)
         });
         let earlier = earlier.and_then(|rule| rule.action(&action.id));
-        // The records wait for the repair, such as a resource that is deleted and made again.
+        // If the action is invalid, its records stay queued until it is repaired, as when a deleted resource is created
+        // again.
         let kept = earlier.and_then(|action| action.queue.as_ref()).map(|queue| queue.options());
         let promised = || {
             action
@@ -188,7 +206,8 @@ impl Builder<'_> {
                 .then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() })
         };
         if let (Err(why), Some(options)) = (&effect, kept.or_else(promised).map(titled)) {
-            queue = self.delivery.open(&name, options, Arc::new(Unavailable(why.clone()))).ok().map(Arc::new);
+            queue =
+                self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
         RunningAction {
@@ -200,24 +219,25 @@ impl Builder<'_> {
         }
     }
 
-    fn on_failure(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
+    fn fallback_callback(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
         if fallbacks.is_empty() {
             return None;
         }
         let (fallbacks, publisher) = (fallbacks.clone(), self.publisher.clone());
         Some(Arc::new(move |record, _| {
-            let mut output = Output::default();
-            run_late(&fallbacks, record, &mut output);
-            std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.send(message));
+            let mut output = ActionOutput::default();
+            run_deferred_fallbacks(&fallbacks, record, &mut output);
+            std::iter::from_fn(|| output.next_message())
+                .for_each(|message| publisher.publish_unconfirmed(message));
             output.flush();
             if !output.replicated.is_empty() {
-                publisher.send_records(output.replicated);
+                publisher.append_records_unconfirmed(output.replicated);
             }
         }))
     }
 }
 
-/// Reads the fields of [`crate::catalog::BUFFER`], and their counterparts of 4.4.
+/// Builds the queue options from the fields of [`crate::catalog::BUFFER`] and their equivalents in EMQ X 4.4.
 fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailure>) -> QueueOptions {
     let is_on_disk = match params.text("buffer_mode") {
         "" => resource.flag("disk_cache") || params.text("cache_mode").ends_with("Disk"),
@@ -240,7 +260,7 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         bytes_max: params.bytes(limit),
         letter_limit: Some(params.bytes("max_dead_letter_bytes"))
             .filter(|bytes| *bytes > 0)
-            .map(LetterLimit::RefuseKeys),
+            .map(DeadLetterLimit::RefuseKeys),
         ttl: ttl
             .or((on_failure.is_some() && !params.is_at_least_once()).then_some(FALLBACK_TTL))
             .filter(|ttl| !ttl.is_zero()),

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use broker::routes::{Member, Table};
-use broker::{EventKind, Scope, Selector};
+use broker::{EventKind, Selector, SelectorScope};
 use config::Settings;
 use mqtt::{QoS, topic};
 use rules::EventType;
 
 use super::rule::RunningRule;
-use crate::delivery::Dating;
+use crate::delivery::StampTiming;
 use crate::events;
 
 pub(super) struct RuleSet {
-    /// The oldest is the first.
+    /// The enabled rules, oldest first.
     pub rules: Vec<Arc<RunningRule>>,
-    by_topic: Table<Position>,
+    by_topic: Table<RuleIndex>,
     by_event: [Vec<usize>; EventType::ALL.len()],
-    /// The QoS of the events that are also published, by `rule_engine.events`.
+    /// For each event type, the QoS with which `rule_engine.events` also publishes the event as a message.
     pub published_events: [Option<QoS>; EventType::ALL.len()],
     pub ignores_sys: bool,
     pub needs_publishers: bool,
@@ -26,9 +26,9 @@ pub(super) struct RuleSet {
 }
 
 #[derive(Clone, Copy)]
-struct Position(usize);
+struct RuleIndex(usize);
 
-impl Member for Position {
+impl Member for RuleIndex {
     fn key(&self) -> u64 {
         self.0 as u64
     }
@@ -42,15 +42,16 @@ pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
 }
 
-/// `None` for the events of messages, which keep their order only within an action (ADR 0065).
-pub(super) fn dating(event: EventType) -> Option<Dating> {
+/// The timing of the ordering timestamp of an event. `None` for message events, which are ordered only per action (ADR
+/// 0065).
+pub(super) fn stamp_timing(event: EventType) -> Option<StampTiming> {
     match event {
-        EventType::ClientDisconnected => Some(Dating::Early),
+        EventType::ClientDisconnected => Some(StampTiming::Early),
         EventType::ClientConnected
         | EventType::ClientConnack
         | EventType::ClientCheckAclComplete
         | EventType::SessionSubscribed
-        | EventType::SessionUnsubscribed => Some(Dating::Now),
+        | EventType::SessionUnsubscribed => Some(StampTiming::Now),
         EventType::MessagePublish
         | EventType::MessageDelivered
         | EventType::MessageAcked
@@ -65,20 +66,20 @@ pub(super) fn filters_of(topics: &[String]) -> impl Iterator<Item = &String> {
 }
 
 pub(super) fn selector_of(topics: &[String]) -> Selector {
-    let kinds: Vec<_> = events_of(topics).flat_map(events::kinds).copied().collect();
-    Selector::new(&[EventKind::Published], Scope::Topics(filters_of(topics).cloned().collect()))
-        .and(&kinds, Scope::All)
+    let kinds: Vec<_> = events_of(topics).flat_map(events::event_kinds).copied().collect();
+    Selector::new(&[EventKind::Published], SelectorScope::Topics(filters_of(topics).cloned().collect()))
+        .and(&kinds, SelectorScope::All)
 }
 
 impl RuleSet {
     pub fn new(mut rules: Vec<Arc<RunningRule>>, settings: &Settings) -> RuleSet {
         rules.sort_by_key(|rule| rule.definition.created_at);
-        // Operators choose these filters, so the seed need not be secret.
+        // Only operators choose these filters, so the hash seed need not be secret.
         let (mut by_topic, mut by_event) = (Table::new(0), EventType::ALL.map(|_| Vec::new()));
         let mut all_topics = Vec::new();
         for (at, rule) in rules.iter().enumerate() {
             let topics = rule.statement.as_ref().map_or(&[][..], |statement| statement.topics());
-            filters_of(topics).for_each(|filter| _ = by_topic.insert(&**filter, Position(at)));
+            filters_of(topics).for_each(|filter| _ = by_topic.insert(&**filter, RuleIndex(at)));
             events_of(topics).for_each(|event| by_event[event as usize].push(at));
             all_topics.extend_from_slice(topics);
         }
@@ -89,8 +90,8 @@ impl RuleSet {
         let needs_publishers = events_of(&all_topics).any(events::needs_publishers);
         let has_connection_memory = rules.iter().any(|rule| rule.definition.rawsql.contains("proc_dict_"));
         let selector = selector_of(&all_topics)
-            .and(needs_publishers.then_some(EventKind::Published).as_slice(), Scope::All)
-            .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), Scope::All);
+            .and(needs_publishers.then_some(EventKind::Published).as_slice(), SelectorScope::All)
+            .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), SelectorScope::All);
         let ignores_sys = settings.rule_engine.ignore_sys_message;
         RuleSet {
             rules,
@@ -104,7 +105,7 @@ impl RuleSet {
         }
     }
 
-    /// Adds the positions of the rules for an event to an empty list, in order and each once.
+    /// Fills the empty list `found` with the indexes of the rules that match an event, sorted and without duplicates.
     #[inline]
     pub fn find(&self, event: EventType, topic: &str, found: &mut Vec<usize>) {
         if event != EventType::MessagePublish {

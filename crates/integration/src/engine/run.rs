@@ -1,32 +1,32 @@
-//! One result of a rule, as its actions get it.
+//! The input of an action: one result of a rule, with its origin and time.
 
 use mqtt::Epoch;
 use rules::Value;
 
-use crate::component::Origin;
+use crate::component::ResultOrigin;
 
-pub(super) struct Run<'a> {
+pub(super) struct ActionInput<'a> {
     pub result: &'a Value<'a>,
-    pub origin: Origin<'a>,
+    pub origin: ResultOrigin<'a>,
     pub now: Epoch,
-    /// It is about the fate of a message: a delivery, a drop, or a failure in a queue.
+    /// Whether the result reports what happened to a message: a delivery, a drop, or a failure in a queue.
     pub is_indirect: bool,
 }
 
-impl<'a> Run<'a> {
-    /// Reads the value that [`Run::encode`] has written.
-    pub fn decode(kept: &'a Value<'a>, now: Epoch) -> Option<Run<'a>> {
+impl<'a> ActionInput<'a> {
+    /// Reads the value that [`ActionInput::encode`] has written.
+    pub fn decode(kept: &'a Value<'a>, now: Epoch) -> Option<ActionInput<'a>> {
         let client_id = kept.get("client")?.as_str()?;
         let message = mqtt::message::decode(kept.get("message")?.as_bytes()?).ok();
-        Some(Run {
+        Some(ActionInput {
             result: kept.get("result")?,
-            origin: Origin { client_id, message, ..Origin::default() },
+            origin: ResultOrigin { client_id, message, ..ResultOrigin::default() },
             now,
             is_indirect: true,
         })
     }
 
-    /// The bytes that a record keeps for fallbacks, also on disk.
+    /// Encodes this input as the fallback data that a record keeps, in memory or on disk.
     pub fn encode(&self) -> Box<[u8]> {
         let (mut head, mut bytes) = (Vec::new(), Vec::new());
         self.origin.message.inspect(|message| message.encode_head(&mut head));

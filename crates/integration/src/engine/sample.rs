@@ -1,4 +1,4 @@
-//! Catches a live event, so that a statement can be tested against it.
+//! Captures a live event, so that a statement can be tested against it.
 
 use std::time::Duration;
 
@@ -11,26 +11,26 @@ use tokio::sync::mpsc;
 use super::rule_set::{events_of, selector_of};
 use crate::events::{self, EventColumns, EventState};
 
-/// Larger messages are passed over.
+/// Messages with a larger payload are not captured.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone)]
 struct Sampler {
     topics: Vec<String>,
     state: EventState,
-    /// `None` after the first event.
+    /// The channel for the captured event. `None` after the first event has been sent.
     reply: Option<mpsc::Sender<String>>,
 }
 
-/// Returns the columns of the next event on this node that fits `FROM`, as the `ctx` of a test.
-pub async fn sample(node: &Node, statement: &Statement, wait: Duration) -> Option<serde_json::Value> {
+/// Returns the columns of the next event on this node that matches `FROM`, for use as the `ctx` of a rule test.
+pub async fn capture_event(node: &Node, statement: &Statement, wait: Duration) -> Option<serde_json::Value> {
     let (reply, mut replies) = mpsc::channel(1);
     let sampler = Sampler {
         topics: statement.topics().to_vec(),
         state: EventState::new(&node.name),
         reply: Some(reply),
     };
-    let _observation = node.observe(sampler);
+    let _observation = node.add_observer(sampler);
     let mut columns: serde_json::Value =
         tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
     columns.as_object_mut()?.shift_remove("metadata");
@@ -42,19 +42,19 @@ impl Observer for Sampler {
         selector_of(&self.topics)
     }
 
-    fn event(&mut self, event: &Event<'_>, now: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         if let Some(event_type) = events::event_type(event)
             && (event_type == EventType::MessagePublish
                 || events_of(&self.topics).any(|named| named == event_type))
             && event
-                .about()
+                .client_and_message()
                 .1
                 .is_none_or(|message| message.payload.len() <= PAYLOAD_BYTES_MAX && !events::is_sys(message))
             && let Some(reply) = self.reply.take()
         {
             let columns = EventColumns::new(event, event_type, now, &self.state);
-            // Another shard may have been first.
-            let _ = reply.try_send(Input::new(&columns).all().to_json());
+            // Sending fails if another shard has captured an event first.
+            let _ = reply.try_send(Input::new(&columns).all_columns().to_json());
         }
     }
 }

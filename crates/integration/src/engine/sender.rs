@@ -6,27 +6,31 @@ use std::time::Duration;
 
 use rules::{Escape, Template, Value};
 
-use super::run::Run;
-use crate::component::{Encoder, Origin};
-use crate::delivery::{BoxFuture, Outcome, Probed, Record, Sink, SinkLimits, order_key};
+use super::run::ActionInput;
+use crate::component::{Encoder, ResultOrigin};
+use crate::delivery::{BoxFuture, Outcome, ProbeResult, Record, Sink, SinkLimits, order_key};
 use crate::form::Params;
 use crate::record_id::RecordId;
-use crate::sinks::data::{FOREIGN, Format, Reader, Writer};
+use crate::sinks::data::{FOREIGN, Format, PartReader, PartWriter};
 
 const RECORD_ID: &str = "record_id";
 
-pub(super) struct Sender {
+pub(super) struct RecordRenderer {
     encoder: Box<dyn Encoder>,
     order_key: Option<Template>,
-    /// A template has `${record_id}`.
+    /// Whether a template of the action uses `${record_id}`.
     names_record_id: bool,
     pub sync_timeout: Option<Duration>,
 }
 
-impl Sender {
-    pub fn new(encoder: Box<dyn Encoder>, params: &Params, resource: &Params) -> Result<Sender, String> {
+impl RecordRenderer {
+    pub fn new(
+        encoder: Box<dyn Encoder>,
+        params: &Params,
+        resource: &Params,
+    ) -> Result<RecordRenderer, String> {
         let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
-        Ok(Sender {
+        Ok(RecordRenderer {
             encoder,
             order_key: order_key.map(|text| Template::new(text, Escape::Plain)).transpose()?,
             names_record_id: params.0.values().any(|value| value.to_string().contains(RECORD_ID)),
@@ -34,19 +38,24 @@ impl Sender {
         })
     }
 
-    /// The sink for its records.
-    pub fn sink(self: &Arc<Sender>, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
-        Arc::new(Rendering { sender: self.clone(), sink: self.encoder.sink(resource) })
+    /// Wraps the sink of the resource into the sink for the records of this action.
+    pub fn sink(self: &Arc<RecordRenderer>, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
+        Arc::new(LateRenderingSink { sender: self.clone(), sink: self.encoder.sink(resource) })
     }
 
-    /// See [`Encoder::details`].
+    /// See [`Encoder::record_details`].
     pub fn details(&self, data: &[u8]) -> serde_json::Value {
-        self.encoder.details(data)
+        self.encoder.record_details(data)
     }
 
-    /// Writes the data of a record, and returns its key.
-    pub fn render(&self, run: &Run<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<u64, String> {
-        let (origin, mut result) = (Origin { record_id, ..run.origin }, Cow::Borrowed(run.result));
+    /// Writes the data of a record to `out`, and returns the order key of the record.
+    pub fn render(
+        &self,
+        run: &ActionInput<'_>,
+        record_id: RecordId,
+        out: &mut Vec<u8>,
+    ) -> Result<u64, String> {
+        let (origin, mut result) = (ResultOrigin { record_id, ..run.origin }, Cow::Borrowed(run.result));
         if self.names_record_id
             && result.get(RECORD_ID).is_none()
             && let Value::Object(columns) = result.to_mut()
@@ -61,7 +70,8 @@ impl Sender {
     }
 }
 
-/// The longest wait of an acknowledgement for the sink, if the action has the mode `sync`. With `at_least_once` it needs none.
+/// Maximum time that an acknowledgement waits for the sink in the mode `sync`. With `at_least_once` it does not wait for the
+/// sink.
 fn sync_timeout(params: &Params, resource: &Params) -> Option<Duration> {
     match (params.text("insert_mode"), params.text("type")) {
         _ if params.is_at_least_once() => None,
@@ -71,36 +81,40 @@ fn sync_timeout(params: &Params, resource: &Params) -> Option<Duration> {
     }
 }
 
-/// The record of a result that its action cannot write. It has the result itself, so that it can be sent after a correction of the action.
-pub(super) fn unrendered(run: &Run<'_>) -> Record {
+/// Creates the record for a result that the action cannot render. It stores the result, to be sent once the action is fixed.
+pub(super) fn unrendered_record(run: &ActionInput<'_>) -> Record {
     let mut data = Vec::new();
-    let mut parts = Writer::new(Format::Unrendered, &mut data);
-    parts.part(&run.encode());
-    parts.part(&RecordId::next(run.now).0);
+    let mut parts = PartWriter::new(Format::Unrendered, &mut data);
+    parts.write_part(&run.encode());
+    parts.write_part(&RecordId::next(run.now).0);
     Record::new(order_key(run.origin.client_id.as_bytes()), run.now, &data)
 }
 
-/// Renders such records with the latest version of their action, or rejects them.
-struct Rendering {
-    sender: Arc<Sender>,
+/// A sink wrapper that renders unrendered records with the latest version of their action, or rejects them.
+struct LateRenderingSink {
+    sender: Arc<RecordRenderer>,
     sink: Arc<dyn Sink>,
 }
 
-impl Rendering {
+impl LateRenderingSink {
     fn render(&self, record: &Record) -> Result<Record, String> {
-        let Some(mut parts) = Reader::new(Format::Unrendered, &record.data) else {
+        let Some(mut parts) = PartReader::new(Format::Unrendered, &record.data) else {
             return Ok(record.clone());
         };
         let (kept, mut data) = (parts.next().and_then(Value::decode).ok_or(FOREIGN)?, Vec::new());
         let id = parts.next().and_then(|bytes| bytes.try_into().ok()).ok_or(FOREIGN)?;
-        self.sender.render(&Run::decode(&kept, record.created).ok_or(FOREIGN)?, RecordId(id), &mut data)?;
+        self.sender.render(
+            &ActionInput::decode(&kept, record.created).ok_or(FOREIGN)?,
+            RecordId(id),
+            &mut data,
+        )?;
         Ok(Record::new(record.key, record.created, &data))
     }
 }
 
-impl Sink for Rendering {
+impl Sink for LateRenderingSink {
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
-        if batch.iter().all(|record| Reader::new(Format::Unrendered, &record.data).is_none()) {
+        if batch.iter().all(|record| PartReader::new(Format::Unrendered, &record.data).is_none()) {
             return self.sink.send(lane, batch);
         }
         let mut rendered = Vec::new();
@@ -123,7 +137,7 @@ impl Sink for Rendering {
         self.sink.check()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         self.sink.probe()
     }
 
@@ -132,9 +146,11 @@ impl Sink for Rendering {
     }
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
-        let Some(mut parts) = Reader::new(Format::Unrendered, data) else { return self.sink.describe(data) };
+        let Some(mut parts) = PartReader::new(Format::Unrendered, data) else {
+            return self.sink.describe(data);
+        };
         let kept = parts.next().and_then(Value::decode).unwrap_or_default();
-        let result = Run::decode(&kept, mqtt::Epoch(0)).map(|run| run.result.to_json());
+        let result = ActionInput::decode(&kept, mqtt::Epoch(0)).map(|run| run.result.to_json());
         serde_json::json!({ "target": "the result of the rule", "payload": result.unwrap_or_default() })
     }
 }

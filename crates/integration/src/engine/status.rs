@@ -16,7 +16,7 @@ use crate::source::SourceMetrics;
 #[serde(default)]
 pub struct RuleStatus {
     pub metrics: RuleMetrics,
-    /// Actions and fallbacks, by id.
+    /// The metrics of the rule's actions and fallbacks, by action id.
     pub actions: BTreeMap<String, ActionMetrics>,
 }
 
@@ -85,11 +85,11 @@ impl RuleMetrics {
             no_result,
             dead_letters: 0,
             dropped: 0,
-            speed: rounded(rate.current),
-            speed_max: rounded(rate.max),
-            speed_last5m: rounded(rate.average),
+            speed: round_to_hundredths(rate.current),
+            speed_max: round_to_hundredths(rate.max),
+            speed_last5m: round_to_hundredths(rate.average),
             last_error: counters.last_error(),
-            errors: ErrorState::new(counters.times(), Clock::epoch()),
+            errors: ErrorState::new(counters.outcome_times(), Clock::epoch()),
         }
     }
 }
@@ -99,11 +99,15 @@ impl ActionMetrics {
         let [success, failed, _, queued] = counters.sums();
         queue.success += success;
         queue.failed += failed;
-        queue.add_error(counters.last_error(), counters.times());
-        ActionMetrics { taken: success + failed + queued, speed: rounded(counters.rate().current), queue }
+        queue.add_error(counters.last_error(), counters.outcome_times());
+        ActionMetrics {
+            taken: success + failed + queued,
+            speed: round_to_hundredths(counters.rate().current),
+            queue,
+        }
     }
 }
 
-fn rounded(rate: f64) -> f64 {
+fn round_to_hundredths(rate: f64) -> f64 {
     (rate * 100.0).round() / 100.0
 }

@@ -1,17 +1,17 @@
-//! The columns of an event. Each is built when a rule reads it.
+//! The columns of an event. Each column is computed only when a rule reads it.
 
 use std::cell::OnceCell;
 use std::net::{IpAddr, SocketAddr};
 
 use broker::access::Verdict;
-use broker::{ConnectRequest, DropReason, Event, Profile, Protocol, ProtocolVersion, SentAs};
+use broker::{ConnectRequest, DropReason, Event, Profile, Protocol, ProtocolVersion, SentPublishFields};
 use mqtt::{Epoch, MessageRef, Properties, Property};
 use rules::{Column, Columns, EventType, Value};
 
 use super::properties::{USER, USER_PAIRS, fields};
-use super::state::{EventState, message_drop_word};
+use super::state::{EventState, message_drop_reason};
 
-/// An event for rules. All rules share one, so that they see the same `id`.
+/// The columns of one event. All rules share one instance, so that they see the same `id`.
 pub struct EventColumns<'a> {
     event: &'a Event<'a>,
     event_type: EventType,
@@ -26,7 +26,7 @@ impl<'a> Columns<'a> for EventColumns<'a> {
     }
 
     fn column(&self, column: Column) -> Value<'a> {
-        let (client, message) = self.event.about();
+        let (client, message) = self.event.client_and_message();
         match (column, message) {
             (Column::Payload, Some(message)) => message.payload.into(),
             (Column::Topic, Some(message)) => message.topic.into(),
@@ -39,15 +39,15 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Username, _) => client.and_then(|client| client.username).into(),
             _ if !self.event_type.has(column) => Value::Missing,
             (Column::PeerHost, _) => client.map(|client| host(client.peer.ip())).into(),
-            (Column::PeerName, _) => client.map(|client| address(client.peer)).into(),
-            (_, Some(message)) => self.of_message(message, column),
-            (_, None) => of_client(self.event, column),
+            (Column::PeerName, _) => client.map(|client| format_address(client.peer)).into(),
+            (_, Some(message)) => self.message_column(message, column),
+            (_, None) => client_event_column(self.event, column),
         }
     }
 }
 
 impl<'a> EventColumns<'a> {
-    /// `event_type` is that of [`super::event_type`].
+    /// `event_type` must be the result of [`super::event_type`] for this event.
     pub fn new(
         event: &'a Event<'a>,
         event_type: EventType,
@@ -57,12 +57,12 @@ impl<'a> EventColumns<'a> {
         EventColumns { event, event_type, now, state, id: OnceCell::new() }
     }
 
-    fn of_message(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
+    fn message_column(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
         match (column, *self.event) {
             (Column::Id, _) => {
                 self.id.get_or_init(|| self.state.message_id(self.event, self.now)).clone().into()
             }
-            (Column::Qos, _) => number(self.sent(message).qos),
+            (Column::Qos, _) => number(self.publish_fields(message).qos),
             (Column::Flags, _) => self.flags(message),
             (Column::Headers, _) => self.headers(message),
             (Column::PubProps, _) => Value::object(self.properties(message)),
@@ -73,33 +73,33 @@ impl<'a> EventColumns<'a> {
                 .publisher(self.event)
                 .and_then(|it| it.username.as_deref().map(str::to_owned))
                 .into(),
-            (Column::PubackProps, Event::Acknowledged { ack, .. }) => object(ack.properties),
+            (Column::PubackProps, Event::Acknowledged { ack, .. }) => properties_object(ack.properties),
             (Column::Reason, Event::Dropped { reason, .. } | Event::DroppedOnDisk { reason, .. }) => {
-                message_drop_word(reason).or(delivery_drop_word(reason)).into()
+                message_drop_reason(reason).or(delivery_drop_reason(reason)).into()
             }
             _ => Value::Missing,
         }
     }
 
-    /// The fields of the PUBLISH to the subscriber if there is one, or else of that from the publisher.
-    fn sent(&self, message: &MessageRef<'_>) -> SentAs {
+    /// The QoS and flags of the PUBLISH sent to the subscriber, for a delivery, or else of the PUBLISH from the publisher.
+    fn publish_fields(&self, message: &MessageRef<'_>) -> SentPublishFields {
         let is_dup = match *self.event {
             Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } => return sent,
             Event::Published { is_dup, .. } => is_dup,
             _ => false,
         };
-        SentAs { qos: message.qos as u8, retain: message.retain, is_dup, subscription_id: None }
+        SentPublishFields { qos: message.qos as u8, retain: message.retain, is_dup, subscription_id: None }
     }
 
     /// True for a message of the REST API, a rule, a bridge or `$SYS`.
-    fn is_of_node(&self) -> bool {
-        self.event.about().0.is_none()
+    fn is_published_by_node(&self) -> bool {
+        self.event.client_and_message().0.is_none()
     }
 
     fn flags(&self, message: &MessageRef<'_>) -> Value<'a> {
-        let sent = self.sent(message);
+        let sent = self.publish_fields(message);
         let mut flags = vec![("retain", sent.retain.into())];
-        flags.extend((!self.is_of_node()).then(|| ("dup", sent.is_dup.into())));
+        flags.extend((!self.is_published_by_node()).then(|| ("dup", sent.is_dup.into())));
         flags.extend(is_sys(message).then(|| ("sys", true.into())));
         Value::object(flags)
     }
@@ -109,18 +109,18 @@ impl<'a> EventColumns<'a> {
         let expiry = if is_delivery { message.seconds_left(self.now) } else { message.expiry };
         let added = [
             expiry.map(Property::MessageExpiry),
-            self.sent(message).subscription_id.map(Property::SubscriptionId),
+            self.publish_fields(message).subscription_id.map(Property::SubscriptionId),
         ];
         let mut all = fields(message.properties.iter().chain(added.into_iter().flatten()));
-        // In 4.4 a message of the REST API always has user properties, if only an empty list.
-        if self.is_of_node() && !is_sys(message) && all.iter().all(|(name, _)| *name != USER) {
-            all.extend([(USER, object(Properties::NONE)), (USER_PAIRS, Value::array([]))]);
+        // In EMQ X 4.4, a message of the REST API always has user properties, even if the list is empty.
+        if self.is_published_by_node() && !is_sys(message) && all.iter().all(|(name, _)| *name != USER) {
+            all.extend([(USER, properties_object(Properties::NONE)), (USER_PAIRS, Value::array([]))]);
         }
         all
     }
 
     fn headers(&self, message: &MessageRef<'a>) -> Value<'a> {
-        // Here 4.4 has the user properties only as pairs.
+        // In the `headers` column, EMQ X 4.4 shows user properties only as a list of pairs.
         let properties = self
             .properties(message)
             .into_iter()
@@ -130,7 +130,7 @@ impl<'a> EventColumns<'a> {
             headers.extend([
                 ("username", publisher.username.as_deref().map(str::to_owned).into()),
                 ("peerhost", host(publisher.peer).into()),
-                ("protocol", Protocol::word(publisher.protocol.gateway).into()),
+                ("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()),
                 ("proto_ver", proto_ver(publisher.protocol)),
             ]);
         }
@@ -140,9 +140,9 @@ impl<'a> EventColumns<'a> {
             headers.push(("retained", true.into()));
         }
         if let Event::Acknowledged { ack, .. } = self.event {
-            // The window does not keep the time of the delivery.
+            // The inflight window does not store the time of delivery, so the creation time is used.
             headers.extend([
-                ("puback_props", object(ack.properties)),
+                ("puback_props", properties_object(ack.properties)),
                 ("deliver_begin_at", message.created.0.into()),
             ]);
         }
@@ -150,26 +150,28 @@ impl<'a> EventColumns<'a> {
     }
 }
 
-fn of_client<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
+fn client_event_column<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
     match (*event, column) {
         (Event::Connack { reason, .. }, Column::ReasonCode) => reason.name().into(),
-        (Event::Connack { request, .. }, _) => of_request(request, column),
-        (Event::Connected { properties, .. }, Column::ConnProps) => object(properties),
-        (Event::Disconnected { cause, packet, .. }, Column::Reason) => cause.word_with(packet).into(),
+        (Event::Connack { request, .. }, _) => connect_request_column(request, column),
+        (Event::Connected { properties, .. }, Column::ConnProps) => properties_object(properties),
+        (Event::Disconnected { cause, packet, .. }, Column::Reason) => {
+            cause.name_with_reason_code(packet).into()
+        }
         (Event::Disconnected { packet, .. }, Column::DisconnProps) => {
-            object(packet.map(|it| it.properties).unwrap_or_default())
+            properties_object(packet.map(|it| it.properties).unwrap_or_default())
         }
         (Event::Connected { client, .. } | Event::Disconnected { client, .. }, _) => {
-            of_connection(client, column)
+            connection_column(client, column)
         }
         (Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. }, Column::Topic) => {
-            without_group(filter).into()
+            strip_share_prefix(filter).into()
         }
         (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => {
             number(options.qos)
         }
-        (Event::Subscribed { request, .. }, Column::SubProps) => object(request.properties),
-        (Event::Unsubscribed { properties, .. }, Column::UnsubProps) => object(properties),
+        (Event::Subscribed { request, .. }, Column::SubProps) => properties_object(request.properties),
+        (Event::Unsubscribed { properties, .. }, Column::UnsubProps) => properties_object(properties),
         (Event::AclChecked { topic, .. }, Column::Topic) => topic.into(),
         (Event::AclChecked { operation, .. }, Column::Action) => {
             if operation.is_publish() { "publish" } else { "subscribe" }.into()
@@ -182,22 +184,22 @@ fn of_client<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
     }
 }
 
-fn of_request<'a>(request: &ConnectRequest<'a>, column: Column) -> Value<'a> {
+fn connect_request_column<'a>(request: &ConnectRequest<'a>, column: Column) -> Value<'a> {
     match column {
-        Column::SockName => address(request.local).into(),
+        Column::SockName => format_address(request.local).into(),
         Column::ProtoName => request.protocol.name().into(),
         Column::ProtoVer => proto_ver(request.protocol),
         Column::Keepalive => number(request.keepalive),
         Column::CleanStart => request.clean_start.into(),
         Column::ExpiryInterval => number(request.expiry),
-        Column::ConnProps => object(request.properties),
+        Column::ConnProps => properties_object(request.properties),
         _ => Value::Missing,
     }
 }
 
-fn of_connection(client: Profile<'_>, column: Column) -> Value<'_> {
+fn connection_column(client: Profile<'_>, column: Column) -> Value<'_> {
     match column {
-        Column::SockName => address(client.local()).into(),
+        Column::SockName => format_address(client.local_address()).into(),
         Column::ProtoName => client.protocol().name().into(),
         Column::ProtoVer => proto_ver(client.protocol()),
         Column::Mountpoint => Some(client.mountpoint()).filter(|mount| !mount.is_empty()).into(),
@@ -220,8 +222,8 @@ pub fn proto_ver<'a>(protocol: Protocol) -> Value<'a> {
     }
 }
 
-/// The reason of `delivery.dropped`; `None` if there is no such event for it.
-pub(super) fn delivery_drop_word(reason: DropReason) -> Option<&'static str> {
+/// The `reason` text of the event `delivery.dropped`. `None` if this drop reason causes no such event.
+pub(super) fn delivery_drop_reason(reason: DropReason) -> Option<&'static str> {
     match reason {
         DropReason::NoLocal => Some("no_local"),
         DropReason::Expired => Some("expired"),
@@ -232,7 +234,7 @@ pub(super) fn delivery_drop_word(reason: DropReason) -> Option<&'static str> {
     }
 }
 
-/// The client id in a message. The REST API may publish without one.
+/// The client id of the publisher of a message. A message from the REST API may have none.
 pub fn publisher_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
     if is_sys(message) {
         return Some("emqx_sys");
@@ -241,15 +243,15 @@ pub fn publisher_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
 }
 
 /// A filter without `$share/GROUP/` or `$queue/`.
-pub fn without_group(filter: &str) -> &str {
-    broker::routes::shared(filter).map_or(filter, |(_, filter)| filter)
+pub fn strip_share_prefix(filter: &str) -> &str {
+    broker::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter)
 }
 
 pub fn is_sys(message: &MessageRef<'_>) -> bool {
     message.publisher.is_empty() && message.topic.starts_with("$SYS/")
 }
 
-fn object(properties: Properties<'_>) -> Value<'_> {
+fn properties_object(properties: Properties<'_>) -> Value<'_> {
     Value::object(fields(properties.iter()))
 }
 
@@ -261,7 +263,7 @@ fn host(ip: IpAddr) -> String {
     ip.to_canonical().to_string()
 }
 
-/// As in 4.4, an address of IPv6 has no brackets.
-fn address(address: SocketAddr) -> String {
+/// Formats an address as `IP:PORT`. As in EMQ X 4.4, an IPv6 address has no brackets.
+fn format_address(address: SocketAddr) -> String {
     format!("{}:{}", address.ip().to_canonical(), address.port())
 }

@@ -8,7 +8,8 @@ use rules::Value;
 pub(crate) const USER: &str = "User-Property";
 pub(crate) const USER_PAIRS: &str = "User-Property-Pairs";
 
-/// The fields of an object. User properties are there twice: by name, where the last one counts, and as a list.
+/// Converts properties to object fields. User properties appear twice: as a map (the last value wins) and as a list of
+/// pairs.
 pub(crate) fn fields<'a>(properties: impl Iterator<Item = Property<'a>>) -> Vec<(&'a str, Value<'a>)> {
     let (mut fields, mut by_name, mut pairs) = (Vec::new(), BTreeMap::new(), Vec::new());
     for property in properties {
@@ -24,7 +25,7 @@ pub(crate) fn fields<'a>(properties: impl Iterator<Item = Property<'a>>) -> Vec<
     fields
 }
 
-/// Leaves out the data of an authentication, which may be a secret.
+/// Converts one property to a field. Authentication data is omitted, because it may be a secret.
 fn field(property: Property<'_>) -> Option<(&'static str, Value<'_>)> {
     let number = |value: u32| Value::from(u64::from(value));
     Some(match property {

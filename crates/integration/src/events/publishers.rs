@@ -1,5 +1,5 @@
-//! The recent publishers of this node. A message has only the client id of its publisher, so the events of its deliveries look the
-//! rest up here. A publisher that is not known gives no answer, rather than that of another connection with the same client id.
+//! A cache of the recent publishers of this node. A message carries only the client id of its publisher, so delivery events
+//! look up the other details here. A cache miss returns nothing, never the details of another connection with the same id.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,27 +10,27 @@ use mqtt::MessageRef;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Parts with a lock each, so that shards seldom wait for one another.
+/// Number of cache partitions. Each has its own lock, so that shards rarely wait for each other.
 const PARTS: usize = 64;
-/// Bytes of one generation of a part. All parts together have at most 32 MB.
+/// Size limit of one generation of one partition. The whole cache takes at most 32 MB.
 const GENERATION_BYTES: usize = 256 << 10;
-/// Bytes of a period and its share of the table, without its texts.
+/// Estimated memory of one `PublishPeriod`, including its share of the hash table but not its strings.
 const PERIOD_BYTES: usize = 176;
-/// Periods that are kept for one client id.
+/// Maximum number of periods that are kept for one client id.
 const PERIODS_MAX: usize = 4;
 
-/// The connection that has published a message.
+/// The details of the connection that has published a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Publisher {
+pub struct PublisherInfo {
     pub username: Option<Arc<str>>,
     pub peer: IpAddr,
     pub protocol: Protocol,
 }
 
-impl From<Profile<'_>> for Publisher {
-    fn from(client: Profile<'_>) -> Publisher {
+impl From<Profile<'_>> for PublisherInfo {
+    fn from(client: Profile<'_>) -> PublisherInfo {
         let identity = client.identity();
-        Publisher {
+        PublisherInfo {
             username: identity.username.map(Into::into),
             peer: identity.peer.ip().to_canonical(),
             protocol: client.protocol(),
@@ -38,59 +38,63 @@ impl From<Profile<'_>> for Publisher {
     }
 }
 
-/// A cache in two generations: a full one replaces the older one, so the client ids that have been silent longest are forgotten.
-pub(super) struct Publishers([Mutex<Part>; PARTS]);
+/// A cache with two generations. When the young generation is full it replaces the old, which evicts inactive client ids.
+pub(super) struct PublisherCache([Mutex<Partition>; PARTS]);
 
 #[derive(Default)]
-struct Part {
-    young: HashMap<Box<[u8]>, Vec<Period>>,
+struct Partition {
+    young: HashMap<Box<[u8]>, Vec<PublishPeriod>>,
     young_bytes: usize,
-    old: HashMap<Box<[u8]>, Vec<Period>>,
+    old: HashMap<Box<[u8]>, Vec<PublishPeriod>>,
 }
 
-/// The times of the first and the last message that a client id has published with the same facts.
-struct Period {
+/// The time span in which a client id has published with the same user name, address and protocol.
+struct PublishPeriod {
     first: u64,
     last: u64,
-    /// `None`: the node has published in its name.
-    publisher: Option<Publisher>,
+    /// `None` if the node itself has published under this client id.
+    publisher: Option<PublisherInfo>,
 }
 
-impl Publishers {
-    pub(super) fn new() -> Publishers {
-        Publishers(std::array::from_fn(|_| Mutex::default()))
+impl PublisherCache {
+    pub(super) fn new() -> PublisherCache {
+        PublisherCache(std::array::from_fn(|_| Mutex::default()))
     }
 
-    /// Remembers the client of a message.
-    pub(super) fn note(&self, client: Option<Profile<'_>>, message: &MessageRef<'_>) {
+    /// Records the client that has published a message.
+    pub(super) fn record(&self, client: Option<Profile<'_>>, message: &MessageRef<'_>) {
         let (id, time) = (message.publisher, message.created.0);
-        let part = &mut *self.part(id).lock();
+        let part = &mut *self.partition(id).lock();
         if let Some(latest) = part.young.get_mut(id).and_then(|periods| periods.last_mut())
-            && latest.is_of(client)
+            && latest.matches_client(client)
         {
             latest.last = latest.last.max(time);
             return;
         }
-        let young = part.young.remove(id).inspect(|periods| part.young_bytes -= bytes(id, periods));
+        let young = part.young.remove(id).inspect(|periods| part.young_bytes -= entry_bytes(id, periods));
         let mut periods = young.or_else(|| part.old.remove(id)).unwrap_or_default();
         match periods.last_mut() {
             None if client.is_none() => return,
-            Some(latest) if latest.is_of(client) => latest.last = latest.last.max(time),
+            Some(latest) if latest.matches_client(client) => latest.last = latest.last.max(time),
             _ => {
                 periods.drain(..periods.len().saturating_sub(PERIODS_MAX - 1));
                 periods.reserve_exact(1);
-                periods.push(Period { first: time, last: time, publisher: client.map(Publisher::from) });
+                periods.push(PublishPeriod {
+                    first: time,
+                    last: time,
+                    publisher: client.map(PublisherInfo::from),
+                });
             }
         }
-        if part.young_bytes + bytes(id, &periods) > GENERATION_BYTES {
+        if part.young_bytes + entry_bytes(id, &periods) > GENERATION_BYTES {
             (part.old, part.young_bytes) = (std::mem::take(&mut part.young), 0);
         }
-        part.young_bytes += bytes(id, &periods);
+        part.young_bytes += entry_bytes(id, &periods);
         part.young.insert(id.into(), periods);
     }
 
-    pub(super) fn find(&self, message: &MessageRef<'_>) -> Option<Publisher> {
-        let part = self.part(message.publisher).lock();
+    pub(super) fn find(&self, message: &MessageRef<'_>) -> Option<PublisherInfo> {
+        let part = self.partition(message.publisher).lock();
         let periods = part.young.get(message.publisher).or_else(|| part.old.get(message.publisher))?;
         periods
             .iter()
@@ -99,20 +103,20 @@ impl Publishers {
             .clone()
     }
 
-    fn part(&self, id: &[u8]) -> &Mutex<Part> {
+    fn partition(&self, id: &[u8]) -> &Mutex<Partition> {
         &self.0[xxh3_64(id) as usize % PARTS]
     }
 }
 
-impl Period {
-    fn is_of(&self, client: Option<Profile<'_>>) -> bool {
+impl PublishPeriod {
+    fn matches_client(&self, client: Option<Profile<'_>>) -> bool {
         let own = self.publisher.as_ref().map(|own| (own.username.as_deref(), own.peer, own.protocol));
         own == client
             .map(|it| (it.identity().username, it.identity().peer.ip().to_canonical(), it.protocol()))
     }
 }
 
-fn bytes(id: &[u8], periods: &[Period]) -> usize {
+fn entry_bytes(id: &[u8], periods: &[PublishPeriod]) -> usize {
     let names = periods.iter().filter_map(|period| period.publisher.as_ref()?.username.as_deref());
     id.len() + periods.len() * PERIOD_BYTES + names.map(str::len).sum::<usize>()
 }

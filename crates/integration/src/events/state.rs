@@ -1,4 +1,4 @@
-//! The facts that an event does not carry: the name of the node, the id of its message, and the publisher of a delivery.
+//! Supplies the data that an event does not carry: the node name, the message id, and the publisher of a delivered message.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -8,19 +8,19 @@ use broker::{DropReason, Event, Profile};
 use mqtt::{Epoch, MessageRef};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::publishers::{Publisher, Publishers};
+use super::publishers::{PublisherCache, PublisherInfo};
 
-/// Messages of one millisecond among which equal ones are found.
+/// Maximum number of message hashes that are kept within one millisecond to detect identical messages.
 const COUNTED_MAX: usize = 1 << 16;
-/// Capacity of that table which outlives its millisecond.
+/// The capacity that the table of message hashes keeps when it is cleared for a new millisecond.
 const COUNTED_KEPT: usize = 256;
 
-/// The state of one copy of an observer. Its clones share the publishers.
+/// The event state of one observer on one shard. Clones share the publisher cache.
 #[derive(Clone)]
 pub struct EventState {
     node: Arc<str>,
-    publishers: Arc<Publishers>,
-    /// The messages that were published at this time: their hashes, each with the number of repetitions.
+    publishers: Arc<PublisherCache>,
+    /// The current millisecond, and the hashes of the messages published in it, each with its number of repetitions.
     published: RefCell<(Epoch, HashMap<u64, u64>)>,
 }
 
@@ -28,36 +28,37 @@ impl EventState {
     pub fn new(node: &str) -> EventState {
         EventState {
             node: node.into(),
-            publishers: Arc::new(Publishers::new()),
+            publishers: Arc::new(PublisherCache::new()),
             published: RefCell::new((Epoch(0), HashMap::new())),
         }
     }
 
-    /// `Name@Host`.
+    /// The node name, in the form `Name@Host`.
     pub fn node(&self) -> &str {
         &self.node
     }
 
     /// Remembers the client of [`Event::Published`] for [`EventState::publisher`]. Other events are ignored.
-    pub fn note(&self, event: &Event<'_>) {
+    pub fn record_publisher(&self, event: &Event<'_>) {
         if let Event::Published { client, message, .. } = *event {
-            self.publishers.note(client, message);
+            self.publishers.record(client, message);
         }
     }
 
-    /// The client that has published the message of an event. For a delivery it is known only by [`EventState::note`].
-    pub fn publisher(&self, event: &Event<'_>) -> Option<Publisher> {
+    /// The client that has published the message of an event. For a delivery, it is known only from
+    /// [`Self::record_publisher`].
+    pub fn publisher(&self, event: &Event<'_>) -> Option<PublisherInfo> {
         match publishing_client(event) {
-            Some(client) => client.map(Publisher::from),
-            None => self.publishers.find(event.about().1?),
+            Some(client) => client.map(PublisherInfo::from),
+            None => self.publishers.find(event.client_and_message().1?),
         }
     }
 
     /// The id of the message of an event, as 32 hexadecimal digits: its time in microseconds, and a hash that is the same on all nodes.
-    /// Equal messages of one millisecond get different ids when they are published, so this must be called only once for that event.
-    /// Their deliveries all have the id of the first one.
+    /// Identical messages in the same millisecond get different ids, so call this only once for each publish event. The
+    /// deliveries of such messages all have the id of the first message.
     pub fn message_id(&self, event: &Event<'_>, now: Epoch) -> String {
-        let Some(message) = event.about().1 else { return String::new() };
+        let Some(message) = event.client_and_message().1 else { return String::new() };
         let (hash, (time, counts)) = (hash(message), &mut *self.published.borrow_mut());
         if std::mem::replace(time, now) != now || counts.len() >= COUNTED_MAX {
             counts.clear();
@@ -76,18 +77,18 @@ impl EventState {
     }
 }
 
-/// `None` if the client of the event is a subscriber.
+/// The publisher that an event names. The outer `None` means that the client of the event is a subscriber.
 fn publishing_client<'a>(event: &Event<'a>) -> Option<Option<Profile<'a>>> {
     match *event {
         Event::Publishing { client, .. } => Some(Some(client)),
         Event::Published { client, .. } => Some(client),
-        Event::Dropped { client, reason, .. } if message_drop_word(reason).is_some() => Some(client),
+        Event::Dropped { client, reason, .. } if message_drop_reason(reason).is_some() => Some(client),
         _ => None,
     }
 }
 
-/// The reason of `message.dropped`; `None` if 4.4 has no such event for it.
-pub fn message_drop_word(reason: DropReason) -> Option<&'static str> {
+/// The `reason` text of the event `message.dropped`. `None` if EMQ X 4.4 has no such event for this drop reason.
+pub fn message_drop_reason(reason: DropReason) -> Option<&'static str> {
     match reason {
         DropReason::NoSubscribers => Some("no_subscribers"),
         DropReason::Duplicate => Some("packet_identifier_inuse"),

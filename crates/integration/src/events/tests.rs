@@ -1,4 +1,4 @@
-use broker::{ClientIdentity, DropReason, OwnedProfile, SentAs};
+use broker::{ClientIdentity, DropReason, OwnedProfile, SentPublishFields};
 use mqtt::{Epoch, MessageRef, Properties, Property, QoS, Version};
 use rules::{Column, Columns};
 use serde_json::{Value, json};
@@ -42,8 +42,10 @@ fn column(state: &EventState, event: &Event<'_>, column: Column) -> Value {
 }
 
 fn of_delivery(state: &EventState, message: &MessageRef<'_>, name: Column) -> Value {
-    let (client, sent) =
-        (profile("s", "reader"), SentAs { qos: 1, subscription_id: Some(3), ..SentAs::default() });
+    let (client, sent) = (
+        profile("s", "reader"),
+        SentPublishFields { qos: 1, subscription_id: Some(3), ..SentPublishFields::default() },
+    );
     column(state, &Event::Delivered { client: client.view(), message, sent }, name)
 }
 
@@ -61,7 +63,9 @@ fn an_id_is_the_same_on_another_node_and_differs_for_a_repetition() {
 fn a_delivery_has_the_user_name_with_which_its_message_was_published() {
     let state = EventState::new("a");
     for (time, name) in [(10, Some("old")), (12, Some("old")), (20, None), (30, Some("new"))] {
-        state.clone().note(&published(name.map(|name| profile("p", name)).as_ref(), &message("p", time)));
+        state
+            .clone()
+            .record_publisher(&published(name.map(|name| profile("p", name)).as_ref(), &message("p", time)));
     }
     let names =
         [5, 10, 12, 20, 30, 31].map(|time| of_delivery(&state, &message("p", time), Column::FromUsername));
@@ -71,7 +75,8 @@ fn a_delivery_has_the_user_name_with_which_its_message_was_published() {
 #[test]
 fn silent_publishers_are_forgotten_and_active_ones_stay() {
     let (state, long) = (EventState::new("a"), "n".repeat(60_000));
-    let note = |id: &str, name: &str| state.note(&published(Some(&profile(id, name)), &message(id, 1)));
+    let note =
+        |id: &str, name: &str| state.record_publisher(&published(Some(&profile(id, name)), &message(id, 1)));
     note("silent", "u");
     for number in 0..2_000 {
         note("active", "u");

@@ -1,45 +1,45 @@
-//! The servers in their order, and the three calls whose answers count.
+//! The ordered chain of hook servers, and the three calls whose answers are used: authenticate, check ACL and publish.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use auth::{AccessHook, HookRequest, Permission, Ruling};
-use broker::Revision;
+use auth::{AccessHook, HookAnswer, HookRequest, Permission};
+use broker::ReviewResult;
 
-use super::hooks::{Hook, Hooks};
+use super::hooks::{Hook, RegisteredHooks};
 use super::messages::{CONTINUE, Message, STOP_AND_RETURN, ValuedResponse};
-use super::requests::Requests;
+use super::requests::RequestEncoder;
 use super::server::Server;
 use crate::delivery::{Delivery, Queue, order_key};
 
-/// A snapshot of the enabled servers. Each change makes a new one.
-pub(super) struct Chain {
-    pub members: Vec<Member>,
+/// A snapshot of the enabled hook servers. Each change creates a new snapshot.
+pub(super) struct HookChain {
+    pub members: Vec<EnabledServer>,
     pub denies_on_failure: bool,
-    pub requests: Arc<Requests>,
+    pub requests: Arc<RequestEncoder>,
     pub delivery: Delivery,
-    /// An answer of the wrong kind has been logged.
+    /// Whether the warning about an answer without its value has already been logged.
     pub has_warned: AtomicBool,
 }
 
 #[derive(Clone)]
-pub(super) struct Member {
+pub(super) struct EnabledServer {
     pub server: Arc<Server>,
-    /// `None`: the server has not been loaded yet.
-    pub hooks: Option<Hooks>,
+    /// The hooks that the server has registered, or `None` if it has not been loaded yet.
+    pub hooks: Option<RegisteredHooks>,
     pub notifications: Queue,
 }
 
-impl Member {
+impl EnabledServer {
     pub fn wants(&self, hook: Hook, topic: &str) -> bool {
         self.hooks.as_ref().is_some_and(|hooks| hooks.wants(hook, topic))
     }
 }
 
-impl Chain {
-    /// Passes a message through the servers. As in 4.4, a failure does not stop the message.
-    pub async fn review(&self, mut message: Message) -> Revision {
+impl HookChain {
+    /// Lets each hook server change or drop a published message. As in EMQ X 4.4, a failed call does not drop the message.
+    pub async fn review_message(&self, mut message: Message) -> ReviewResult {
         let (key, mut is_changed) = (order_key(message.from.as_bytes()), false);
         for member in &self.members {
             if !member.wants(Hook::Publish, &message.topic) {
@@ -54,54 +54,56 @@ impl Chain {
                         break;
                     }
                 }
-                Ok(other) => self.ignore(member, Hook::Publish, &other),
+                Ok(other) => self.warn_if_value_missing(member, Hook::Publish, &other),
                 Err(_) if self.denies_on_failure => break,
                 Err(_) => {}
             }
         }
         match message {
-            _ if !is_changed => Revision::Keep,
+            _ if !is_changed => ReviewResult::Keep,
             Message { headers, .. } if headers.get("allow_publish").is_some_and(|it| it == "false") => {
-                Revision::Drop
+                ReviewResult::Drop
             }
-            Message { topic, payload, qos, .. } => Revision::Change { topic, payload, qos },
+            Message { topic, payload, qos, .. } => ReviewResult::Change { topic, payload, qos },
         }
     }
 
-    async fn rule(&self, mut request: HookRequest) -> Ruling {
+    async fn decide_access(&self, mut request: HookRequest) -> HookAnswer {
         let key = order_key(request.client.client_id.as_bytes());
         let hook = match request.permission {
             Permission::Login { .. } => Hook::Authenticate,
             Permission::Topic(..) => Hook::CheckAcl,
         };
-        for member in self.deciders(hook) {
+        for member in self.deciding_servers(hook) {
             let name = &member.server.name;
             if member.hooks.is_none() {
-                return Ruling::Failed(format!("the server {name} has not been loaded yet"));
+                return HookAnswer::Failed(format!("the server {name} has not been loaded yet"));
             }
-            match member.server.call(hook, key, &self.requests.permission(&request)).await {
+            match member.server.call(hook, key, &self.requests.access_request(&request)).await {
                 Ok(ValuedResponse { kind: STOP_AND_RETURN, bool_result: Some(result), .. }) => {
-                    return Ruling::Final(result);
+                    return HookAnswer::Final(result);
                 }
                 Ok(ValuedResponse { kind: CONTINUE, bool_result: Some(result), .. }) => {
                     request.is_allowed = result
                 }
-                Ok(other) => self.ignore(member, hook, &other),
-                Err(why) if self.denies_on_failure => return Ruling::Failed(format!("server {name}: {why}")),
+                Ok(other) => self.warn_if_value_missing(member, hook, &other),
+                Err(why) if self.denies_on_failure => {
+                    return HookAnswer::Failed(format!("server {name}: {why}"));
+                }
                 Err(_) => {}
             }
         }
-        Ruling::Provisional(request.is_allowed)
+        HookAnswer::Provisional(request.is_allowed)
     }
 
-    /// A server whose hooks are unknown may be one that decides.
-    fn deciders(&self, hook: Hook) -> impl Iterator<Item = &Member> {
+    /// The servers to ask for a decision. If failures deny access, servers that are not loaded yet are included.
+    fn deciding_servers(&self, hook: Hook) -> impl Iterator<Item = &EnabledServer> {
         self.members
             .iter()
             .filter(move |it| it.wants(hook, "") || (it.hooks.is_none() && self.denies_on_failure))
     }
 
-    fn ignore(&self, member: &Member, hook: Hook, answer: &ValuedResponse) {
+    fn warn_if_value_missing(&self, member: &EnabledServer, hook: Hook, answer: &ValuedResponse) {
         if matches!(answer.kind, CONTINUE | STOP_AND_RETURN) && !self.has_warned.swap(true, Ordering::Relaxed)
         {
             let (server, call) = (&member.server.name, hook.method());
@@ -110,20 +112,20 @@ impl Chain {
     }
 }
 
-impl AccessHook for Chain {
+impl AccessHook for HookChain {
     fn has_login(&self) -> bool {
-        self.deciders(Hook::Authenticate).next().is_some()
+        self.deciding_servers(Hook::Authenticate).next().is_some()
     }
 
     fn has_acl(&self) -> bool {
-        self.deciders(Hook::CheckAcl).next().is_some()
+        self.deciding_servers(Hook::CheckAcl).next().is_some()
     }
 
     fn time_limit(&self) -> Duration {
         self.members.iter().map(|member| member.server.timeout).sum()
     }
 
-    fn ask(self: Arc<Self>, request: HookRequest, done: Box<dyn FnOnce(Ruling) + Send>) {
-        self.delivery.clone().spawn(async move { done(self.rule(request).await) });
+    fn ask(self: Arc<Self>, request: HookRequest, done: Box<dyn FnOnce(HookAnswer) + Send>) {
+        self.delivery.clone().spawn(async move { done(self.decide_access(request).await) });
     }
 }

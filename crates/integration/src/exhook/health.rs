@@ -1,11 +1,11 @@
-//! The failures of a server: they decide about its alarm, and about pauses in which no client waits for it.
+//! Tracks the failures of a hook server, for its alarm and for a circuit breaker that keeps clients from waiting for it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use net::grpc::Failure;
 
-/// Failures in a row that are no longer put down to single requests.
+/// Number of consecutive failures after which the server is blamed, and not the single requests.
 const STREAK: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -13,16 +13,18 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Health {
     /// The reason why the hooks could not be loaded.
     pub load_error: Option<String>,
-    /// The reason why the last call has had no answer.
+    /// The error of the last call, if that call got no answer.
     unanswered: Option<String>,
-    /// Successes of other methods must not hide one that always fails. So each has its failures in a row, and the last cause.
+    /// The consecutive failures and last error of each gRPC method, so that other methods cannot hide a method that always
+    /// fails.
     streaks: BTreeMap<&'static str, (usize, String)>,
-    /// The time-outs in a row of each method, and the time of the last one. A slow notification must not pause logins.
+    /// The consecutive timeouts of each method, and the time of the last. Per method, so slow notifications cannot pause
+    /// logins.
     timeouts: BTreeMap<&'static str, (usize, Instant)>,
 }
 
 impl Health {
-    pub fn note(&mut self, method: &'static str, failure: Option<&Failure>, now: Instant) {
+    pub fn record_call(&mut self, method: &'static str, failure: Option<&Failure>, now: Instant) {
         let earlier = self.timeouts.remove(method).map_or(0, |(count, _)| count);
         if let Some(Failure::TimedOut) = failure {
             self.timeouts.insert(method, (earlier + 1, now));
@@ -42,7 +44,7 @@ impl Health {
         self.timeouts.get(method).is_some_and(|(count, last)| *count >= STREAK && now < *last + PAUSE)
     }
 
-    /// The cause for the alarm.
+    /// The error to show in the alarm of the server, if any.
     pub fn error(&self) -> Option<String> {
         let streak = self.streaks.values().find(|(count, _)| *count >= STREAK).map(|(_, why)| why);
         self.load_error.as_ref().or(self.unanswered.as_ref()).or(streak).cloned()
@@ -58,11 +60,11 @@ mod tests {
         let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..STREAK {
             assert_eq!(health.error(), None);
-            health.note("A", Some(&Failure::Refused(2, "password=x".into())), now);
-            health.note("B", None, now);
+            health.record_call("A", Some(&Failure::Refused(2, "password=x".into())), now);
+            health.record_call("B", None, now);
         }
         assert_eq!(health.error().as_deref(), Some("A fails with gRPC status 2"));
-        health.note("A", None, now);
+        health.record_call("A", None, now);
         assert_eq!(health.error(), None);
     }
 
@@ -71,7 +73,7 @@ mod tests {
         let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..STREAK {
             assert!(!health.is_paused("A", now));
-            health.note("A", Some(&Failure::TimedOut), now);
+            health.record_call("A", Some(&Failure::TimedOut), now);
         }
         assert!(
             health.is_paused("A", now) && !health.is_paused("A", now + PAUSE) && health.error().is_some()

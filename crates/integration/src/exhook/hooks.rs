@@ -1,4 +1,4 @@
-//! The hooks of the service, and the ones that a server wants.
+//! The hooks of the gRPC service, and the set of hooks that a server has registered.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use broker::{Event, EventKind, SessionChange};
 use mqtt::topic;
 
 use super::messages::HookSpec;
-use crate::events::message_drop_word;
+use crate::events::message_drop_reason;
 
 /// Each row has the name of a hook, its gRPC method, and the events that it needs.
 macro_rules! hooks {
@@ -58,8 +58,8 @@ hooks! {
 }
 
 impl Hook {
-    /// The notification about an event.
-    pub fn of(event: &Event<'_>) -> Option<Hook> {
+    /// The hook that notifies servers of an event, if there is such a hook.
+    pub fn from_event(event: &Event<'_>) -> Option<Hook> {
         Some(match event {
             Event::Session { change, .. } => match change {
                 SessionChange::Created => Hook::Created,
@@ -68,20 +68,21 @@ impl Hook {
                 SessionChange::Discarded => Hook::Discarded,
                 SessionChange::Terminated(_) => Hook::Terminated,
             },
-            Event::Dropped { reason, .. } => message_drop_word(*reason).map(|_| Hook::Dropped)?,
+            Event::Dropped { reason, .. } => message_drop_reason(*reason).map(|_| Hook::Dropped)?,
             Event::Publishing { .. } | Event::Published { .. } => return None,
             _ => *Hook::ALL.iter().find(|hook| hook.kinds().contains(&event.kind()))?,
         })
     }
 }
 
-/// The hooks of a server, each with its topic filters. Without filters a hook wants all topics.
+/// The hooks that a server has registered, each with its topic filters. A hook without filters applies to all topics.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Hooks(pub BTreeMap<Hook, Vec<String>>);
+pub(super) struct RegisteredHooks(pub BTreeMap<Hook, Vec<String>>);
 
-impl Hooks {
-    /// Reads the answer to `OnProviderLoaded`. A misspelled hook is an error, as it may be the one that guards the logins.
-    pub fn parse(specs: Vec<HookSpec>) -> Result<Hooks, String> {
+impl RegisteredHooks {
+    /// Parses the answer to `OnProviderLoaded`. An unknown hook name is an error, as it may be a misspelled authentication
+    /// hook.
+    pub fn parse(specs: Vec<HookSpec>) -> Result<RegisteredHooks, String> {
         let mut hooks = BTreeMap::new();
         for HookSpec { name, mut topics } in specs {
             let hook = Hook::ALL.iter().find(|hook| hook.name() == name);
@@ -92,10 +93,10 @@ impl Hooks {
             }
             hooks.entry(hook).or_insert(topics);
         }
-        Ok(Hooks(hooks))
+        Ok(RegisteredHooks(hooks))
     }
 
-    /// `topic` is that of the message, and empty for other hooks.
+    /// Tells whether the server has registered a hook for `topic`. For hooks without a message, `topic` is empty.
     pub fn wants(&self, hook: Hook, topic: &str) -> bool {
         let matches =
             |filters: &Vec<String>| filters.is_empty() || filters.iter().any(|it| topic::matches(it, topic));
@@ -107,8 +108,8 @@ impl Hooks {
 mod tests {
     use super::*;
 
-    fn parse(name: &str, topics: &[&str]) -> Result<Hooks, String> {
-        Hooks::parse(vec![HookSpec {
+    fn parse(name: &str, topics: &[&str]) -> Result<RegisteredHooks, String> {
+        RegisteredHooks::parse(vec![HookSpec {
             name: name.into(),
             topics: topics.iter().map(|it| it.to_string()).collect(),
         }])

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Values of [`ValuedResponse::kind`]. Any other one leaves the result as it is.
+/// Values of [`ValuedResponse::kind`]. Any other value leaves the result unchanged.
 pub(super) const CONTINUE: i32 = 0;
 pub(super) const STOP_AND_RETURN: i32 = 2;
 

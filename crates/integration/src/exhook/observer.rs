@@ -1,12 +1,12 @@
-//! The part on the shards: it queues notifications, and hands messages to the servers for review.
+//! The observer on the shards: it queues notifications, and passes messages to the hook servers, which may change them.
 
 use std::sync::Arc;
 
-use broker::{Event, Profile, Scope, Selector};
+use broker::{Event, Profile, Selector, SelectorScope};
 use mqtt::{Epoch, MessageRef};
 use node::{Observer, Review};
 
-use super::chain::Chain;
+use super::chain::HookChain;
 use super::hooks::Hook;
 use super::requests::message_of;
 use super::server::record_data;
@@ -15,13 +15,13 @@ use crate::events::EventState;
 
 #[derive(Clone)]
 pub(super) struct HookObserver {
-    pub chain: Arc<Chain>,
+    pub chain: Arc<HookChain>,
     pub state: EventState,
 }
 
 impl HookObserver {
     fn notify(&self, hook: Hook, event: &Event<'_>, now: Epoch) {
-        let (client, message) = event.about();
+        let (client, message) = event.client_and_message();
         let topic = message.map_or("", |message| message.topic);
         let mut receivers = self.chain.members.iter().filter(|member| member.wants(hook, topic)).peekable();
         if receivers.peek().is_some()
@@ -37,17 +37,17 @@ impl HookObserver {
 impl Observer for HookObserver {
     fn selector(&self) -> Selector {
         let hooks = self.chain.members.iter().flat_map(|member| &member.hooks).flat_map(|hooks| &hooks.0);
-        hooks.fold(Selector::new(&[], Scope::All), |selector, (hook, filters)| {
+        hooks.fold(Selector::new(&[], SelectorScope::All), |selector, (hook, filters)| {
             selector.and(
                 hook.kinds(),
-                if filters.is_empty() { Scope::All } else { Scope::Topics(filters.clone()) },
+                if filters.is_empty() { SelectorScope::All } else { SelectorScope::Topics(filters.clone()) },
             )
         })
     }
 
-    fn event(&mut self, event: &Event<'_>, now: Epoch) {
-        self.state.note(event);
-        if let Some(hook) = Hook::of(event) {
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
+        self.state.record_publisher(event);
+        if let Some(hook) = Hook::from_event(event) {
             self.notify(hook, event, now);
         }
     }
@@ -60,17 +60,17 @@ impl Observer for HookObserver {
     ) -> Option<Review> {
         self.chain.members.iter().find(|member| member.wants(Hook::Publish, message.topic))?;
         let (chain, message) =
-            (self.chain.clone(), message_of(&published(client, message), &self.state, now)?);
+            (self.chain.clone(), message_of(&published_event(client, message), &self.state, now)?);
         Some(Box::new(move |done| {
-            chain.delivery.clone().spawn(async move { done(chain.review(message).await) });
+            chain.delivery.clone().spawn(async move { done(chain.review_message(message).await) });
         }))
     }
 
     fn review_skipped(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) {
-        self.notify(Hook::Publish, &published(client, message), now);
+        self.notify(Hook::Publish, &published_event(client, message), now);
     }
 }
 
-fn published<'a>(client: Option<Profile<'a>>, message: &'a MessageRef<'a>) -> Event<'a> {
+fn published_event<'a>(client: Option<Profile<'a>>, message: &'a MessageRef<'a>) -> Event<'a> {
     Event::Published { client, message, is_retained: false, is_dup: false, is_lowered: false }
 }

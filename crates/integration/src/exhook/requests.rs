@@ -1,4 +1,4 @@
-//! Turns events and requests for permission into the encoded requests of the service.
+//! Encodes events, authentication requests and ACL checks as requests of the gRPC service.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use prost::encoding;
 use super::messages::{
     BrokerInfo, ClientInfo, ConnInfo, Message, Property, RequestMeta, SubOpts, TopicFilter,
 };
-use crate::events::{EventState, message_drop_word, properties, publisher_id, without_group};
+use crate::events::{EventState, message_drop_reason, properties, publisher_id, strip_share_prefix};
 
-/// The requests of one node.
-pub(super) struct Requests(RequestMeta);
+/// Encodes the gRPC requests of this node to hook servers. It holds the metadata that each request carries.
+pub(super) struct RequestEncoder(RequestMeta);
 
-impl Requests {
-    pub fn new(node: &str, cluster: &str) -> Requests {
-        Requests(RequestMeta {
+impl RequestEncoder {
+    pub fn new(node: &str, cluster: &str) -> RequestEncoder {
+        RequestEncoder(RequestMeta {
             node: node.into(),
             version: VERSION.into(),
             sysdescr: PRODUCT.into(),
@@ -28,9 +28,9 @@ impl Requests {
         })
     }
 
-    pub fn loaded(&self, uptime: Duration) -> Vec<u8> {
+    pub fn provider_loaded(&self, uptime: Duration) -> Vec<u8> {
         let (uptime, datetime) = (format::uptime(uptime), format::local_time(Clock::epoch().0));
-        self.finish(Fields::first(&BrokerInfo {
+        self.finish(RequestBuilder::starting_with(&BrokerInfo {
             version: VERSION.into(),
             sysdescr: PRODUCT.into(),
             uptime,
@@ -38,18 +38,18 @@ impl Requests {
         }))
     }
 
-    pub fn unloaded(&self) -> Vec<u8> {
-        self.finish(Fields::default())
+    pub fn provider_unloaded(&self) -> Vec<u8> {
+        self.finish(RequestBuilder::default())
     }
 
-    pub fn permission(&self, HookRequest { client, permission, is_allowed }: &HookRequest) -> Vec<u8> {
+    pub fn access_request(&self, HookRequest { client, permission, is_allowed }: &HookRequest) -> Vec<u8> {
         let info = ClientInfo {
             node: self.0.node.clone(),
             clientid: client.client_id.clone(),
             username: client.username.clone().unwrap_or_default(),
             peerhost: host(client.peer.ip()),
             sockport: client.listener_port.into(),
-            protocol: Protocol::word(client.gateway).into(),
+            protocol: Protocol::lowercase_name(client.gateway).into(),
             mountpoint: client.mountpoint.clone().unwrap_or_default(),
             anonymous: !client.is_verified,
             cn: client.common_name.clone().unwrap_or_default(),
@@ -57,38 +57,42 @@ impl Requests {
             ..ClientInfo::default()
         };
         let fields = match permission {
-            // A server cannot decode a text that is not UTF-8. Its failure would let the client in where failures are ignored.
-            Permission::Login { password } => {
-                Fields::first(&ClientInfo { password: String::from_utf8_lossy(password).into(), ..info })
-            }
+            // A server cannot decode a password that is not UTF-8. If failures are ignored, that failure would let the
+            // client in.
+            Permission::Login { password } => RequestBuilder::starting_with(&ClientInfo {
+                password: String::from_utf8_lossy(password).into(),
+                ..info
+            }),
             Permission::Topic(operation, topic) => {
-                Fields::first(&info).flag(!operation.is_publish()).text(topic)
+                RequestBuilder::starting_with(&info).flag(!operation.is_publish()).text(topic)
             }
         };
         self.finish(fields.flag(*is_allowed))
     }
 
     pub fn publish(&self, message: &Message) -> Vec<u8> {
-        self.finish(Fields::first(message))
+        self.finish(RequestBuilder::starting_with(message))
     }
 
-    /// `None` if the service has no call for an event.
+    /// Encodes the notification for an event. Returns `None` if the service has no call for the event.
     pub fn notification(&self, event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Vec<u8>> {
-        let about = |client| Fields::first(&self.client_info(client));
-        let filter = |name, qos| TopicFilter { name: without_group(name).into(), qos };
+        let about = |client| RequestBuilder::starting_with(&self.client_info(client));
+        let filter = |name, qos| TopicFilter { name: strip_share_prefix(name).into(), qos };
         Some(
             self.finish(match *event {
                 Event::Connecting { request } => {
-                    Fields::first(&self.conn_info(request)).list(props(request.properties))
+                    RequestBuilder::starting_with(&self.conn_info(request)).list(props(request.properties))
                 }
-                Event::Connack { request, reason } => {
-                    Fields::first(&self.conn_info(request)).text(reason.name()).list(props(Properties::NONE))
-                }
+                Event::Connack { request, reason } => RequestBuilder::starting_with(&self.conn_info(request))
+                    .text(reason.name())
+                    .list(props(Properties::NONE)),
                 Event::Session { client, change: SessionChange::Terminated(reason) } => {
                     about(client).text(reason)
                 }
                 Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
-                Event::Disconnected { client, cause, packet } => about(client).text(cause.word_with(packet)),
+                Event::Disconnected { client, cause, packet } => {
+                    about(client).text(cause.name_with_reason_code(packet))
+                }
                 Event::Subscribing { client, filters, properties } => about(client)
                     .list(props(properties))
                     .list(filters.iter().map(|it| filter(it.filter, it.options.qos as u32))),
@@ -96,9 +100,9 @@ impl Requests {
                     about(client).list(props(properties)).list(filters.iter().map(|it| filter(it, 0)))
                 }
                 Event::Subscribed { client, filter, options, request } => {
-                    about(client).text(without_group(filter)).message(&SubOpts {
+                    about(client).text(strip_share_prefix(filter)).message(&SubOpts {
                         qos: options.qos.into(),
-                        share: broker::routes::shared(filter)
+                        share: broker::routes::split_shared_filter(filter)
                             .map(|(group, _)| group.into())
                             .unwrap_or_default(),
                         rh: request.retain_handling as u32,
@@ -106,13 +110,14 @@ impl Requests {
                         nl: options.no_local.into(),
                     })
                 }
-                Event::Unsubscribed { client, filter, .. } => about(client).text(without_group(filter)),
-                Event::Published { .. } => Fields::first(&message_of(event, state, now)?),
+                Event::Unsubscribed { client, filter, .. } => about(client).text(strip_share_prefix(filter)),
+                Event::Published { .. } => RequestBuilder::starting_with(&message_of(event, state, now)?),
                 Event::Delivered { client, sent, .. } | Event::Acknowledged { client, sent, .. } => {
                     about(client).message(&Message { qos: sent.qos.into(), ..message_of(event, state, now)? })
                 }
                 Event::Dropped { reason, .. } => {
-                    Fields::first(&message_of(event, state, now)?).text(message_drop_word(reason)?)
+                    RequestBuilder::starting_with(&message_of(event, state, now)?)
+                        .text(message_drop_reason(reason)?)
                 }
                 _ => return None,
             }),
@@ -141,8 +146,8 @@ impl Requests {
             username: identity.username.unwrap_or_default().into(),
             password: String::new(),
             peerhost: host(identity.peer.ip()),
-            sockport: client.local().port().into(),
-            protocol: Protocol::word(client.protocol().gateway).into(),
+            sockport: client.local_address().port().into(),
+            protocol: Protocol::lowercase_name(client.protocol().gateway).into(),
             mountpoint: client.mountpoint().into(),
             is_superuser: grant.is_some_and(|grant| grant.is_superuser),
             anonymous: !grant.is_some_and(|grant| grant.is_verified),
@@ -151,19 +156,22 @@ impl Requests {
         }
     }
 
-    fn finish(&self, fields: Fields) -> Vec<u8> {
+    fn finish(&self, fields: RequestBuilder) -> Vec<u8> {
         fields.message(&self.0).bytes
     }
 }
 
-/// The message of an event, if it has one.
+/// Converts the message of an event to its protobuf form. Returns `None` if the event has no message.
 pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Message> {
-    let message = event.about().1?;
+    let message = event.client_and_message().1?;
     let headers = state.publisher(event).into_iter().flat_map(|publisher| {
         let username = publisher.username.map(|name| ("username", name.to_string()));
-        [("protocol", Protocol::word(publisher.protocol.gateway).into()), ("peerhost", host(publisher.peer))]
-            .into_iter()
-            .chain(username)
+        [
+            ("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()),
+            ("peerhost", host(publisher.peer)),
+        ]
+        .into_iter()
+        .chain(username)
     });
     Some(Message {
         node: state.node().into(),
@@ -177,7 +185,7 @@ pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> O
     })
 }
 
-/// Values other than texts are JSON.
+/// Converts MQTT properties to their protobuf form. Values that are not texts are written as JSON.
 fn props(all: Properties<'_>) -> impl Iterator<Item = Property> {
     properties::fields(all.iter()).into_iter().map(|(name, value)| {
         let mut text = Vec::new();
@@ -193,36 +201,37 @@ fn host(address: IpAddr) -> String {
     address.to_canonical().to_string()
 }
 
-/// A request under construction. All 21 number their fields from 1 without gaps, so they need no types of their own.
+/// Builds a protobuf request field by field. All 21 requests number their fields from 1 without gaps, so they need no
+/// structs.
 #[derive(Default)]
-struct Fields {
+struct RequestBuilder {
     bytes: Vec<u8>,
     count: u32,
 }
 
-impl Fields {
-    fn first(message: &impl prost::Message) -> Fields {
-        Fields::default().message(message)
+impl RequestBuilder {
+    fn starting_with(message: &impl prost::Message) -> RequestBuilder {
+        RequestBuilder::default().message(message)
     }
 
-    fn message(self, message: &impl prost::Message) -> Fields {
-        self.next(|tag, out| encoding::message::encode(tag, message, out))
+    fn message(self, message: &impl prost::Message) -> RequestBuilder {
+        self.append_field(|tag, out| encoding::message::encode(tag, message, out))
     }
 
-    fn list(self, items: impl Iterator<Item = impl prost::Message>) -> Fields {
-        self.next(|tag, out| items.for_each(|item| encoding::message::encode(tag, &item, out)))
+    fn list(self, items: impl Iterator<Item = impl prost::Message>) -> RequestBuilder {
+        self.append_field(|tag, out| items.for_each(|item| encoding::message::encode(tag, &item, out)))
     }
 
-    fn text(self, text: &str) -> Fields {
-        self.next(|tag, out| encoding::string::encode(tag, &text.to_owned(), out))
+    fn text(self, text: &str) -> RequestBuilder {
+        self.append_field(|tag, out| encoding::string::encode(tag, &text.to_owned(), out))
     }
 
-    /// Also serves for an enum with two values.
-    fn flag(self, value: bool) -> Fields {
-        self.next(|tag, out| encoding::bool::encode(tag, &value, out))
+    /// Appends a boolean field. An enum with two values has the same encoding.
+    fn flag(self, value: bool) -> RequestBuilder {
+        self.append_field(|tag, out| encoding::bool::encode(tag, &value, out))
     }
 
-    fn next(mut self, encode: impl FnOnce(u32, &mut Vec<u8>)) -> Fields {
+    fn append_field(mut self, encode: impl FnOnce(u32, &mut Vec<u8>)) -> RequestBuilder {
         self.count += 1;
         encode(self.count, &mut self.bytes);
         self

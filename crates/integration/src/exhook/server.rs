@@ -1,4 +1,4 @@
-//! The connections to one hook server. It is also the sink for the notifications.
+//! The connections to one hook server. `Server` is also the sink for the notifications to that server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,13 +11,13 @@ use serde_json::json;
 use tokio::sync::Notify;
 
 use super::health::Health;
-use super::hooks::{Hook, Hooks};
+use super::hooks::{Hook, RegisteredHooks};
 use super::messages::LoadedResponse;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 
 const SERVICE: &str = "emqx.exhook.v1.HookProvider";
 const CONNECTIONS_MAX: usize = 256;
-/// Notifications in flight. More would make logins wait in a server with few threads.
+/// Maximum number of notifications in flight. More would delay authentication calls in a server with few threads.
 const NOTIFICATIONS_MAX: usize = 16;
 /// Status codes of gRPC.
 const RESOURCE_EXHAUSTED: u32 = 8;
@@ -28,7 +28,7 @@ pub(super) struct Server {
     pub name: String,
     pub url: String,
     pub timeout: Duration,
-    /// Calls for each hook. They outlive a reload.
+    /// The number of calls of each hook. The counts survive a reload.
     pub counts: Arc<[AtomicU64; Hook::ALL.len()]>,
     /// Signals that the connection has failed. The server may come back with other hooks.
     pub lost: Arc<Notify>,
@@ -59,11 +59,12 @@ impl Server {
         })
     }
 
-    /// Asks for the hooks. After a failure [`Server::error`] has the cause.
-    pub async fn load(&self, request: &[u8]) -> Option<Hooks> {
-        let answer = self.exchange::<LoadedResponse>("OnProviderLoaded", 0, request).await;
-        let hooks =
-            answer.map_err(|failure| failure.to_string()).and_then(|answer| Hooks::parse(answer.hooks));
+    /// Calls `OnProviderLoaded` to get the hooks of the server. After a failure, [`Server::error`] has the cause.
+    pub async fn load(&self, request: &[u8]) -> Option<RegisteredHooks> {
+        let answer = self.call_method::<LoadedResponse>("OnProviderLoaded", 0, request).await;
+        let hooks = answer
+            .map_err(|failure| failure.to_string())
+            .and_then(|answer| RegisteredHooks::parse(answer.hooks));
         self.change_health(|health| {
             *health = Health::default();
             health.load_error = hooks.as_ref().err().cloned();
@@ -72,12 +73,12 @@ impl Server {
     }
 
     pub async fn unload(&self, request: &[u8]) {
-        if let Err(why) = self.exchange::<()>("OnProviderUnloaded", 0, request).await {
+        if let Err(why) = self.call_method::<()>("OnProviderUnloaded", 0, request).await {
             tracing::info!(server = self.name, %why, "a hook server could not be told of its unload");
         }
     }
 
-    /// Calls a hook on the connection of the client with this key.
+    /// Calls a hook. `key` selects the connection, so that all calls for one client use the same connection.
     pub async fn call<A: prost::Message + Default>(
         &self,
         hook: Hook,
@@ -88,8 +89,8 @@ impl Server {
             return Err(Failure::TimedOut);
         }
         self.counts[hook as usize].fetch_add(1, Ordering::Relaxed);
-        let answer = self.exchange(hook.method(), key, request).await;
-        self.change_health(|health| health.note(hook.method(), answer.as_ref().err(), Instant::now()));
+        let answer = self.call_method(hook.method(), key, request).await;
+        self.change_health(|health| health.record_call(hook.method(), answer.as_ref().err(), Instant::now()));
         if let Err(Failure::Unreached(_) | Failure::Refused(UNAVAILABLE, _)) = answer {
             self.lost.notify_waiters();
         }
@@ -100,7 +101,7 @@ impl Server {
         self.health.lock().error()
     }
 
-    async fn exchange<A: prost::Message + Default>(
+    async fn call_method<A: prost::Message + Default>(
         &self,
         method: &str,
         key: u64,
@@ -121,7 +122,7 @@ impl Server {
     }
 
     async fn notify(&self, record: &Record) -> Outcome {
-        let Some((hook, request)) = parts(&record.data) else {
+        let Some((hook, request)) = split_record_data(&record.data) else {
             return Outcome::Rejected("it names no hook".into());
         };
         let Err(failure) = self.call::<()>(hook, record.key, request).await else {
@@ -136,13 +137,13 @@ impl Server {
     }
 }
 
-/// The data of a notification. It never leaves the memory.
+/// Encodes a notification as the data of a record. The format need not be stable, as such records are never written to disk.
 pub(super) fn record_data(hook: Hook, mut request: Vec<u8>) -> Vec<u8> {
     request.push(hook as u8);
     request
 }
 
-fn parts(data: &[u8]) -> Option<(Hook, &[u8])> {
+fn split_record_data(data: &[u8]) -> Option<(Hook, &[u8])> {
     let (hook, request) = data.split_last()?;
     Some((*Hook::ALL.get(usize::from(*hook))?, request))
 }
@@ -152,18 +153,18 @@ impl Sink for Server {
         Box::pin(futures_util::future::join_all(batch.iter().map(|record| self.notify(record))))
     }
 
-    /// The service has no call without an effect, so the last calls have to tell.
+    /// The service has no call without side effects, so the health check reports the result of the last calls.
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.error().map_or(Ok(()), Err) })
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: NOTIFICATIONS_MAX, batch_max: 1, order: Order::ByKey }
+        SinkLimits { lanes: NOTIFICATIONS_MAX, batch_max: 1, order: KeyOrdering::ByKey }
     }
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
         let (target, request) =
-            parts(data).map(|(hook, request)| (hook.method(), request)).unwrap_or_default();
+            split_record_data(data).map(|(hook, request)| (hook.method(), request)).unwrap_or_default();
         json!({"target": target, "payload": request.escape_ascii().to_string()})
     }
 }

@@ -1,8 +1,8 @@
 //! The resource `cluster_link`: it subscribes at another cluster to the filters that have subscribers in this one.
 //!
 //! ```text
-//! each node: scan → Demand ─ poll ─→ active node: Lingering → Client → other cluster
-//!                                                  Inlet ← Arrivals ←┘
+//! each node: scan → WantedFilters → polled by the active node
+//! active node: LingeringFilters → Client → other cluster → LinkConsumer → SourceChannel
 //! ```
 
 mod arrivals;
@@ -20,15 +20,15 @@ use mqtt::{QoS, Version};
 use super::remote::fields::{
     ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME,
 };
-use super::remote::{Remote, watch};
+use super::remote::{RemoteSession, watch_connection};
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, Kind, Params};
-use crate::source::election::{Election, POLL_INTERVAL, SilentPeers};
-use crate::source::{self, Inlet, Source};
-use arrivals::Arrivals;
-use topics::{Lingering, Topics};
+use crate::form::{Field, FieldKind, Params};
+use crate::source::election::{Election, POLL_INTERVAL, SilentPeerPolicy};
+use crate::source::{self, Source, SourceChannel};
+use arrivals::LinkConsumer;
+use topics::{LingeringFilters, LinkTopics};
 
 #[rustfmt::skip]
 pub const CLUSTER_LINK: ResourceType = ResourceType {
@@ -38,23 +38,23 @@ pub const CLUSTER_LINK: ResourceType = ResourceType {
     description: ["Brings the messages of another cluster that have subscribers here.", "从另一个集群获取在本集群有订阅者的消息。"],
     fields: &[
         ADDRESS,
-        Field::new("topics", Kind::LongText, ["Topics", "主题"],
+        Field::new("topics", FieldKind::LongText, ["Topics", "主题"],
             ["The topic filters that the link may carry, separated by commas or lines.", "连接可以传输的主题过滤器，以逗号或换行分隔。"]).required(),
-        Field::new("name", Kind::Text, ["Name", "名称"],
+        Field::new("name", FieldKind::Text, ["Name", "名称"],
             ["Unique among the links to the other cluster. The client id there is `flockmq-link:NAME`.",
              "在连到对端集群的所有连接中必须唯一。对端看到的客户端 ID 为 `flockmq-link:NAME`。"]).required(),
         USERNAME,
         PASSWORD,
-        Field::new("on_demand", Kind::Flag, ["Only with subscribers", "仅限有订阅者"],
+        Field::new("on_demand", FieldKind::Flag, ["Only with subscribers", "仅限有订阅者"],
             ["With false the link carries all of its topics, also without a subscriber.", "为 false 时，即使没有订阅者也传输全部主题。"]).default("true"),
-        Field::new("linger", Kind::Duration, ["Linger", "延迟退订"],
+        Field::new("linger", FieldKind::Duration, ["Linger", "延迟退订"],
             ["A filter stays for so long after its last subscriber.", "最后一个订阅者离开后，过滤器继续保留的时长。"]).default("10s").advanced(),
         KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
     ],
     open,
 };
 
-/// For a link, *no local* also leaves out the messages that other links have brought to a FlockMQ.
+/// For a cluster link, *no local* also excludes the messages that the remote FlockMQ has received over its own links.
 const OPTIONS: SubscriptionOptions = SubscriptionOptions {
     qos: QoS::ExactlyOnce,
     no_local: true,
@@ -62,9 +62,9 @@ const OPTIONS: SubscriptionOptions = SubscriptionOptions {
     retain_handling: RetainHandling::IfNew,
 };
 
-struct Link {
-    remote: Remote,
-    topics: Topics,
+struct ClusterLink {
+    remote: RemoteSession,
+    topics: LinkTopics,
     is_on_demand: bool,
     linger: std::time::Duration,
 }
@@ -80,24 +80,25 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     if linger.as_secs() == 0 {
         return Err("linger must be at least 1s, as sessions move between nodes".into());
     }
-    Ok(source::resource(Link {
-        remote: Remote::new(config, environment, Version::V5, [CLIENT_PREFIX, name].concat())?,
-        topics: Topics::parse(config.text("topics"))?,
+    Ok(source::into_resource(ClusterLink {
+        remote: RemoteSession::new(config, environment, Version::V5, [CLIENT_PREFIX, name].concat())?,
+        topics: LinkTopics::parse(config.text("topics"))?,
         is_on_demand: config.flag("on_demand"),
         linger,
     }))
 }
 
-impl Source for Link {
-    fn run<'a>(&'a self, inlet: &'a Arc<Inlet>) -> BoxFuture<'a, ()> {
+impl Source for ClusterLink {
+    fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async {
             if !self.is_on_demand {
-                inlet.set_demand(self.topics.all());
+                channel.set_wanted_filters(self.topics.all());
             }
-            // The replica of an older node would queue linked messages for links, and so differ from the others.
-            let election = Election::new(inlet, SilentPeers::Await);
+            // Waits for peers that do not answer: an older node's replica would queue linked messages for links, and so
+            // diverge.
+            let election = Election::new(channel, SilentPeerPolicy::Await);
             tokio::select! {
-                () = scan::keep_demand(inlet, &self.topics), if self.is_on_demand => {}
+                () = scan::track_wanted_filters(channel, &self.topics), if self.is_on_demand => {}
                 () = self.remote.run(&election, || self.serve(&election)) => {}
             }
         })
@@ -108,30 +109,30 @@ impl Source for Link {
     }
 }
 
-impl Link {
+impl ClusterLink {
     async fn serve(&self, election: &Election<'_>) {
-        let arrivals = Arrivals { inlet: election.inlet.clone(), topics: self.topics.clone() };
-        let client = self.remote.client("", Arc::new(arrivals));
-        tokio::join!(self.follow_demand(&client, election), watch(&client, election.inlet));
+        let arrivals = LinkConsumer { channel: election.channel.clone(), topics: self.topics.clone() };
+        let client = self.remote.create_client("", Arc::new(arrivals));
+        tokio::join!(self.sync_subscriptions(&client, election), watch_connection(&client, election.channel));
     }
 
-    async fn follow_demand(&self, client: &Client, election: &Election<'_>) {
-        let (mut filters, mut digests) = (Lingering::new(self.linger), Vec::new());
+    async fn sync_subscriptions(&self, client: &Client, election: &Election<'_>) {
+        let (mut filters, mut digests) = (LingeringFilters::new(self.linger), Vec::new());
         let mut complete_since = Instant::now();
         loop {
             let (demands, now) = (election.demands(), Instant::now());
             let before =
                 std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
             let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
-            let has_new = before != digests && filters.want(self.topics.limited(wanted), now);
+            let has_new = before != digests && filters.set_wanted(self.topics.filters_or_all(wanted), now);
             if filters.expire(now) || has_new {
                 client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
             }
-            // The former active node may have subscribed for sessions that this one does not know.
-            if election.inlet.node.shared.interest.load().is_cut() {
+            // The previously active node may have subscribed for sessions that this node cannot see during a network split.
+            if election.channel.node.shared.interest.load().has_unreachable_peer() {
                 complete_since = now;
             }
-            client.set_removes_strays(now >= complete_since + self.linger);
+            client.set_removes_unknown_filters(now >= complete_since + self.linger);
             tokio::time::sleep(POLL_INTERVAL / 2).await;
         }
     }

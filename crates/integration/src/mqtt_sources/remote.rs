@@ -1,4 +1,4 @@
-//! The persistent session of a source at another broker. The active node has its connection.
+//! The persistent session of a source at a remote broker. Only the node that is elected as active connects to it.
 
 use std::sync::Arc;
 
@@ -9,35 +9,35 @@ use mqtt::Version;
 use parking_lot::Mutex;
 
 use crate::environment::Environment;
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, with_random_suffix};
-use crate::source::Inlet;
+use crate::source::SourceChannel;
 use crate::source::election::{Election, Role};
 
 #[rustfmt::skip]
 pub(super) mod fields {
-    use super::{Field, Kind};
+    use super::{Field, FieldKind};
 
-    pub const ADDRESS: Field = Field::new("address", Kind::Text, ["Address", "地址"],
+    pub const ADDRESS: Field = Field::new("address", FieldKind::Text, ["Address", "地址"],
         ["HOST:PORT of the other broker.", "对端服务器的 HOST:PORT。"]).required();
-    pub const USERNAME: Field = Field::new("username", Kind::Text, ["User name", "用户名"],
+    pub const USERNAME: Field = Field::new("username", FieldKind::Text, ["User name", "用户名"],
         ["The login at the other broker.", "登录对端服务器的用户名。"]).default("");
-    pub const PASSWORD: Field = Field::new("password", Kind::Password, ["Password", "密码"],
+    pub const PASSWORD: Field = Field::new("password", FieldKind::Password, ["Password", "密码"],
         ["The password of that login.", "该用户的密码。"]).default("");
-    pub const SSL: Field = Field::new("ssl", Kind::Flag, ["TLS", "TLS"],
+    pub const SSL: Field = Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"],
         ["Connects with TLS 1.2 or 1.3.", "使用 TLS 1.2 或 1.3 连接。"]).default("false");
-    pub const KEEPALIVE: Field = Field::new("keepalive", Kind::Duration, ["Keep-alive", "保活时间"],
+    pub const KEEPALIVE: Field = Field::new("keepalive", FieldKind::Duration, ["Keep-alive", "保活时间"],
         ["The keep-alive of the connection.", "连接的保活时间。"]).default("15s");
-    pub const RECONNECT_INTERVAL: Field = Field::new("reconnect_interval", Kind::Duration, ["Reconnect interval", "重连间隔"],
+    pub const RECONNECT_INTERVAL: Field = Field::new("reconnect_interval", FieldKind::Duration, ["Reconnect interval", "重连间隔"],
         ["The longest pause between attempts to connect; at most 5s unless the login is refused.",
          "两次连接尝试之间的最长间隔；除非登录被拒绝，否则最多 5s。"]).default("30s");
-    pub const SESSION_EXPIRY: Field = Field::new("session_expiry", Kind::Duration, ["Session expiry", "会话过期时间"],
+    pub const SESSION_EXPIRY: Field = Field::new("session_expiry", FieldKind::Duration, ["Session expiry", "会话过期时间"],
         ["The other broker keeps messages for so long without a connection. Only for MQTT 5.0.",
          "没有连接时，对端服务器保留消息的时长。仅适用于 MQTT 5.0。"]).default("7d").advanced();
 }
 
-pub(super) struct Remote {
-    /// See [`Address::key`].
+pub(super) struct RemoteSession {
+    /// The key that identifies the remote broker. See [`Address::key`].
     pub broker: u64,
     server: Server,
     options: Options,
@@ -51,13 +51,13 @@ enum State {
     Active(Arc<Client>),
 }
 
-impl Remote {
+impl RemoteSession {
     pub fn new(
         config: &Params,
         environment: &Environment,
         version: Version,
         client_id: String,
-    ) -> Result<Remote, String> {
+    ) -> Result<RemoteSession, String> {
         let address = Address::parse(config.text("address"))?;
         let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
         let options = Options {
@@ -78,18 +78,18 @@ impl Remote {
             return Err("session_expiry must be at least 1m, so that another node can go on".into());
         }
         let server = address.server(tls, Default::default())?;
-        Ok(Remote { broker: address.key(), server, options, state: Mutex::new(State::NotRunning) })
+        Ok(RemoteSession { broker: address.key(), server, options, state: Mutex::new(State::NotRunning) })
     }
 
-    /// Runs `serve` each time that this node is active, until the source ends.
+    /// Runs `serve` whenever this node is the active node of the source, until the source stops.
     pub async fn run<F: Future<Output = ()>>(&self, election: &Election<'_>, serve: impl Fn() -> F) {
-        let (inlet, mut roles) = (election.inlet, election.role.subscribe());
+        let (channel, mut roles) = (election.channel, election.role.subscribe());
         let follow_role = async {
             loop {
                 let role = roles.borrow_and_update().clone();
                 self.disconnect(State::Inactive(role.clone())).await;
                 if role != Role::Active {
-                    inlet.health_has_changed();
+                    channel.request_health_check();
                 }
                 tokio::select! {
                     () = serve(), if role == Role::Active => {}
@@ -98,20 +98,20 @@ impl Remote {
             }
         };
         tokio::select! {
-            () = inlet.ending() => {}
+            () = channel.wait_for_stop() => {}
             () = election.run() => {}
             () = follow_role => {}
         }
         if let State::Active(client) = &*self.state.lock()
-            && inlet.is_deleted()
+            && channel.is_deleted()
         {
             client.abandon_session();
         }
         self.disconnect(State::NotRunning).await;
     }
 
-    /// Returns the client of the active node. [`watch`] connects it.
-    pub fn client(&self, id_suffix: &str, consumer: Arc<dyn Consumer>) -> Arc<Client> {
+    /// Creates the MQTT client of the active node. [`watch_connection`] connects it.
+    pub fn create_client(&self, id_suffix: &str, consumer: Arc<dyn Consumer>) -> Arc<Client> {
         let options =
             Options { client_id: self.options.client_id.clone() + id_suffix, ..self.options.clone() };
         let client = Arc::new(Client::new(self.server.clone(), options, Some(consumer)));
@@ -130,28 +130,28 @@ impl Remote {
         let state = self.state.lock().clone();
         match state {
             State::Active(client) => {
-                client.connected().await?;
+                client.wait_connected().await?;
                 client.status().borrow().error().map_or(Ok(()), Err)
             }
             State::Inactive(Role::WaitsFor(peer)) => Err(format!(
                 "{peer} does not answer; all nodes need a version that has this type of resource"
             )),
             State::Inactive(_) => Ok(()),
-            // The real client id would take the session from the active node.
+            // Tests with a random client id, because the real id would take over the session from the active node.
             State::NotRunning => {
                 let client_id = with_random_suffix(&self.options.client_id);
                 let options = Options { client_id, clean_start: true, ..self.options.clone() };
-                Client::new(self.server.clone(), options, None).check().await
+                Client::new(self.server.clone(), options, None).check_connection().await
             }
         }
     }
 }
 
 /// Connects, and keeps the status of the resource up to date.
-pub(super) async fn watch(client: &Client, inlet: &Inlet) {
+pub(super) async fn watch_connection(client: &Client, channel: &SourceChannel) {
     let mut status = client.status();
-    let _ = client.connected().await;
+    let _ = client.wait_connected().await;
     while status.changed().await.is_ok() {
-        inlet.health_has_changed();
+        channel.request_health_check();
     }
 }

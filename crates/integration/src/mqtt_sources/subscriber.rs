@@ -1,4 +1,4 @@
-//! The resource `mqtt_subscriber`: fixed subscriptions at another broker. Its messages are treated as those of a bridge.
+//! The resource `mqtt_subscriber`: fixed subscriptions at another broker. Received messages are handled as in a bridge.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::remote::fields::{
     ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME,
 };
-use super::remote::{Remote, watch};
-use crate::bridge::receiver::Receiver;
+use super::remote::{RemoteSession, watch_connection};
+use crate::bridge::receiver::BridgeReceiver;
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, Kind, Params};
-use crate::sinks::mqtt::subscribed::Subscribed;
-use crate::sinks::mqtt::target::{Mountpoint, parse_filter, version};
-use crate::source::election::{Election, SilentPeers};
-use crate::source::{self, Inlet, Source};
+use crate::form::{Field, FieldKind, Params};
+use crate::sinks::mqtt::subscribed::RemoteFilterFile;
+use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version};
+use crate::source::election::{Election, SilentPeerPolicy};
+use crate::source::{self, Source, SourceChannel};
 
 #[rustfmt::skip]
 pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
@@ -29,33 +29,33 @@ pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
     description: ["Subscribes at another MQTT broker, and publishes its messages here.", "在另一个 MQTT 服务器上订阅，并在本集群发布收到的消息。"],
     fields: &[
         ADDRESS,
-        Field::new("subscription_opts", Kind::Rows(&[
-            Field::new("topic", Kind::Text, ["Topic", "主题"], ["A topic filter.", "主题过滤器。"]).required(),
-            Field::new("qos", Kind::Number(0, 2), ["QoS", "QoS"], ["The highest QoS.", "最高 QoS。"]).default("1"),
+        Field::new("subscription_opts", FieldKind::Rows(&[
+            Field::new("topic", FieldKind::Text, ["Topic", "主题"], ["A topic filter.", "主题过滤器。"]).required(),
+            Field::new("qos", FieldKind::Number(0, 2), ["QoS", "QoS"], ["The highest QoS.", "最高 QoS。"]).default("1"),
         ]), ["Subscriptions", "订阅"], ["The subscriptions at the other broker.", "在对端服务器上的订阅。"]).required(),
-        Field::new("clientid", Kind::Text, ["Client id", "客户端 ID"], ["All nodes use the same one.", "所有节点使用同一个 ID。"]).default("client"),
-        Field::new("append", Kind::Flag, ["Suffix", "后缀"],
+        Field::new("clientid", FieldKind::Text, ["Client id", "客户端 ID"], ["All nodes use the same one.", "所有节点使用同一个 ID。"]).default("client"),
+        Field::new("append", FieldKind::Flag, ["Suffix", "后缀"],
             ["Appends a hash of the resource's id to the client id.", "在客户端 ID 后追加资源 ID 的哈希值。"]).default("true"),
         USERNAME,
         PASSWORD,
-        Field::new("proto_ver", Kind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
+        Field::new("proto_ver", FieldKind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
             ["3.1, 3.1.1 or 5.0.", "3.1、3.1.1 或 5.0。"]).default("mqttv5"),
-        Field::new("mountpoint", Kind::Text, ["Mount point", "挂载点"], ["A prefix of each topic in this cluster.", "本集群中每个主题的前缀。"]).advanced(),
+        Field::new("mountpoint", FieldKind::Text, ["Mount point", "挂载点"], ["A prefix of each topic in this cluster.", "本集群中每个主题的前缀。"]).advanced(),
         KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
     ],
     open,
 };
 
 struct Subscriber {
-    remote: Remote,
+    remote: RemoteSession,
     subscriptions: Subscriptions,
     mountpoint: Mountpoint,
     appends: bool,
 }
 
-struct Publishing {
-    receiver: Arc<Receiver>,
-    inlet: Arc<Inlet>,
+struct PublishingConsumer {
+    receiver: Arc<BridgeReceiver>,
+    channel: Arc<SourceChannel>,
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
@@ -78,8 +78,13 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     if client_id.contains("${node}") || (client_id.is_empty() && !appends) {
         return Err("clientid must not be empty or contain ${node}, as all nodes use one session".into());
     }
-    Ok(source::resource(Subscriber {
-        remote: Remote::new(config, environment, version(config.text("proto_ver")), client_id.to_owned())?,
+    Ok(source::into_resource(Subscriber {
+        remote: RemoteSession::new(
+            config,
+            environment,
+            parse_mqtt_version(config.text("proto_ver")),
+            client_id.to_owned(),
+        )?,
         subscriptions,
         mountpoint: Mountpoint::new(config.text("mountpoint"), &environment.node)?,
         appends,
@@ -87,11 +92,11 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
 }
 
 impl Source for Subscriber {
-    fn run<'a>(&'a self, inlet: &'a Arc<Inlet>) -> BoxFuture<'a, ()> {
+    fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async {
-            // A node that stands by notes the filters too, as it may be active after the next change.
-            Subscribed::load(&inlet.node, &inlet.id, &self.subscriptions).await;
-            self.remote.run(&Election::new(inlet, SilentPeers::Ignore), || self.serve(inlet)).await;
+            // A standby node also records the subscribed filters, because it may become the active node later.
+            RemoteFilterFile::load(&channel.node, &channel.id, &self.subscriptions).await;
+            self.remote.run(&Election::new(channel, SilentPeerPolicy::Ignore), || self.serve(channel)).await;
         })
     }
 
@@ -101,10 +106,10 @@ impl Source for Subscriber {
 }
 
 impl Subscriber {
-    async fn serve(&self, inlet: &Arc<Inlet>) {
-        let Inlet { id, node, .. } = &**inlet;
-        let subscribed = Subscribed::load(node, id, &self.subscriptions).await;
-        let receiver = Arc::new(Receiver::new(
+    async fn serve(&self, channel: &Arc<SourceChannel>) {
+        let SourceChannel { id, node, .. } = &**channel;
+        let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
+        let receiver = Arc::new(BridgeReceiver::new(
             id,
             self.remote.broker,
             &self.mountpoint,
@@ -112,31 +117,36 @@ impl Subscriber {
             node,
             Arc::default(),
         ));
-        receiver.listen(self.subscriptions.keys().cloned().collect());
+        receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
         let suffix =
             if self.appends { format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16) } else { String::new() };
-        let client = self
-            .remote
-            .client(&suffix, Arc::new(Publishing { receiver: receiver.clone(), inlet: inlet.clone() }));
+        let client = self.remote.create_client(
+            &suffix,
+            Arc::new(PublishingConsumer { receiver: receiver.clone(), channel: channel.clone() }),
+        );
         client.subscribe(self.subscriptions.clone());
-        client.set_removes_strays(true);
-        tokio::join!(subscribed.follow(&client), receiver.keep_announced(), watch(&client, inlet));
+        client.set_removes_unknown_filters(true);
+        tokio::join!(
+            subscribed.sync_with_client(&client),
+            receiver.announce_periodically(),
+            watch_connection(&client, channel)
+        );
     }
 }
 
-impl Consumer for Publishing {
+impl Consumer for PublishingConsumer {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let received = messages.len();
             self.receiver.drop_echoes(&mut messages).await;
-            self.inlet.count_skipped(received - messages.len());
+            self.channel.count_skipped(received - messages.len());
             let mount = |message: &Message| {
                 self.receiver
                     .mount_and_mark(&message.view())
-                    .map_err(|why| self.inlet.count_failed(why.into()))
+                    .map_err(|why| self.channel.count_failed(why.into()))
                     .ok()
             };
-            self.inlet.publish(&messages.iter().filter_map(mount).collect::<Vec<_>>()).await;
+            self.channel.publish(&messages.iter().filter_map(mount).collect::<Vec<_>>()).await;
         })
     }
 }

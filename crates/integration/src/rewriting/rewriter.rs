@@ -1,20 +1,20 @@
 //! Topic rewriting: rules of the form `FILTER REGEX TARGET`.
 
-use broker::{ClientNames, Event, EventKind, InvalidRewrite, Rewritable, Rewritten, Scope, Selector};
+use broker::{ClientNames, Event, EventKind, InvalidRewrite, Rewritable, Rewritten, Selector, SelectorScope};
 use mqtt::{Epoch, topic};
 use node::Observer;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::{Configured, widens_filter};
+use super::{ModuleObserver, widens_filter};
 
-/// The rules for messages and for subscriptions, each in the order in which they are tried.
+/// The rewrite rules for published topics and for subscription filters, each in the order in which they are tried.
 #[derive(Clone)]
 pub struct Rewriter {
     publish: Vec<Rule>,
     subscribe: Vec<Rule>,
 }
 
-impl Configured for Rewriter {
+impl ModuleObserver for Rewriter {
     const NAME: &str = "emqx_mod_rewrite";
 
     fn new(settings: &config::Rewriting) -> Result<Self, String> {
@@ -36,17 +36,19 @@ impl Observer for Rewriter {
         let filters = self.publish.iter().map(|rule| rule.filter.clone()).collect();
         let messages = self.publish.first().map(|_| EventKind::Publishing);
         let subscriptions = self.subscribe.first().map(|_| EventKind::Subscribing);
-        Selector::new(messages.as_slice(), Scope::Topics(filters)).and(subscriptions.as_slice(), Scope::All)
+        Selector::new(messages.as_slice(), SelectorScope::Topics(filters))
+            .and(subscriptions.as_slice(), SelectorScope::All)
     }
 
-    fn event(&mut self, _: &Event<'_>, _: Epoch) {}
+    fn on_event(&mut self, _: &Event<'_>, _: Epoch) {}
 
     fn rewrite(&self, original: Rewritable<'_>, by: ClientNames<'_>) -> Rewritten {
         let (rules, text) = match original {
             Rewritable::Topic(text) => (&self.publish, text),
             Rewritable::Filter(text) => (&self.subscribe, text),
         };
-        // As in 4.4, no later rule is tried if the expression of this one does not match.
+        // As in EMQ X 4.4, only the first rule with a matching filter is tried, even if its regular expression does not
+        // match.
         let Some(rule) = rules.iter().find(|rule| topic::matches(&rule.filter, text)) else {
             return Ok(None);
         };
@@ -61,16 +63,20 @@ impl Observer for Rewriter {
                 Rewritable::Filter(_) => widens_filter(text, new.len()),
             };
             match part {
-                Part::Group(number) => new.extend(groups.get(*number).map_or(&[][..], |it| it.as_bytes())),
-                Part::ClientId | Part::Username if is_unsafe() => return Err(InvalidRewrite),
+                TargetSegment::Group(number) => {
+                    new.extend(groups.get(*number).map_or(&[][..], |it| it.as_bytes()))
+                }
+                TargetSegment::ClientId | TargetSegment::Username if is_unsafe() => {
+                    return Err(InvalidRewrite);
+                }
                 _ => new.extend(text.as_bytes()),
             }
         }
         String::from_utf8(new).map(Some).map_err(|_| InvalidRewrite)
     }
 
-    fn grants(&self, filter: &str, to: ClientNames<'_>) -> bool {
-        self.subscribe.iter().any(|rule| rule.may_give(filter, to))
+    fn may_have_subscribed(&self, filter: &str, to: ClientNames<'_>) -> bool {
+        self.subscribe.iter().any(|rule| rule.may_produce(filter, to))
     }
 }
 
@@ -78,11 +84,12 @@ impl Observer for Rewriter {
 struct Rule {
     filter: String,
     expression: Regex,
-    target: Vec<Part>,
+    target: Vec<TargetSegment>,
 }
 
 impl Rule {
-    /// As in 4.4, a rule with an invalid filter or target is left out, and an invalid expression is an error.
+    /// Parses a rule. As in EMQ X 4.4, an invalid filter or target skips the rule, and an invalid regular expression is an
+    /// error.
     fn new(key: &str, text: &str, is_target: fn(&str) -> bool) -> Result<Option<Rule>, String> {
         let [filter, expression, target] = text.split_ascii_whitespace().collect::<Vec<_>>()[..] else {
             return Err(format!("{key} must have three parts: FILTER REGEX TARGET"));
@@ -101,13 +108,13 @@ impl Rule {
             let cause = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
             format!("{key} has an invalid regular expression: {cause}")
         })?;
-        let target = Part::parse(target, expression.captures_len());
+        let target = TargetSegment::parse(target, expression.captures_len());
         Ok(Some(Rule { filter: filter.to_owned(), expression, target }))
     }
 
-    /// True if a filter has the form of the target, with any text for each group.
-    fn may_give(&self, filter: &str, to: ClientNames<'_>) -> bool {
-        let runs = self.target.split(|part| matches!(part, Part::Group(_)));
+    /// True if this rule could produce `filter`, that is, the filter fits the target with any text for each capture group.
+    fn may_produce(&self, filter: &str, to: ClientNames<'_>) -> bool {
+        let runs = self.target.split(|part| matches!(part, TargetSegment::Group(_)));
         let mut texts = runs.map(|run| run.iter().map(|part| part.text(to)).collect::<String>());
         let rest = texts.next().and_then(|first| filter.strip_prefix(&first));
         let Some(last) = texts.next_back() else { return rest == Some("") };
@@ -118,30 +125,31 @@ impl Rule {
     }
 }
 
-/// A piece of a target. Inserted texts are not searched for placeholders again.
+/// A segment of the target of a rewrite rule. Inserted texts are not searched for placeholders again.
 #[derive(Clone)]
-enum Part {
+enum TargetSegment {
     Text(String),
     Group(usize),
     ClientId,
     Username,
 }
 
-impl Part {
-    /// `groups` counts the whole match too. The number of a group has one digit, as in 4.4.
-    fn parse(mut rest: &str, groups: usize) -> Vec<Part> {
+impl TargetSegment {
+    /// Parses a target. `groups` is the number of capture groups plus the whole match. A group number has one digit, as in
+    /// 4.4.
+    fn parse(mut rest: &str, groups: usize) -> Vec<TargetSegment> {
         let mut parts = Vec::new();
         while !rest.is_empty() {
             let (part, length) = match rest.as_bytes() {
-                [b'%', b'c', ..] => (Part::ClientId, 2),
-                [b'%', b'u', ..] => (Part::Username, 2),
+                [b'%', b'c', ..] => (TargetSegment::ClientId, 2),
+                [b'%', b'u', ..] => (TargetSegment::Username, 2),
                 [b'$', digit @ b'1'..=b'9', ..] if usize::from(digit - b'0') < groups => {
-                    (Part::Group(usize::from(digit - b'0')), 2)
+                    (TargetSegment::Group(usize::from(digit - b'0')), 2)
                 }
                 _ => {
                     let next = rest.match_indices(['%', '$']).map(|(at, _)| at).find(|at| *at > 0);
                     let length = next.unwrap_or(rest.len());
-                    (Part::Text(rest[..length].to_owned()), length)
+                    (TargetSegment::Text(rest[..length].to_owned()), length)
                 }
             };
             parts.push(part);
@@ -150,15 +158,15 @@ impl Part {
         parts
     }
 
-    /// The placeholder of an unknown name stays. A group has no text of its own.
+    /// The text of the segment. `%c` or `%u` stays unchanged if the name is empty. A capture group gives an empty text.
     fn text<'a>(&'a self, names: ClientNames<'a>) -> &'a str {
         match self {
-            Part::Text(text) => text,
-            Part::Group(_) => "",
-            Part::ClientId if names.client_id.is_empty() => "%c",
-            Part::ClientId => names.client_id,
-            Part::Username if names.username.is_empty() => "%u",
-            Part::Username => names.username,
+            TargetSegment::Text(text) => text,
+            TargetSegment::Group(_) => "",
+            TargetSegment::ClientId if names.client_id.is_empty() => "%c",
+            TargetSegment::ClientId => names.client_id,
+            TargetSegment::Username if names.username.is_empty() => "%u",
+            TargetSegment::Username => names.username,
         }
     }
 }
@@ -205,9 +213,9 @@ mod tests {
     #[test]
     fn only_filters_of_the_form_of_a_target_are_granted() {
         let rules = rewriter("# (.+)/(.+) to/%c/$1/and/$2/end").unwrap();
-        assert!(rules.grants("to/me/a/and/+/end", named("me")));
+        assert!(rules.may_have_subscribed("to/me/a/and/+/end", named("me")));
         for other in ["to/you/a/and/b/end", "to/me/a/b/end", "to/me/a/and/b"] {
-            assert!(!rules.grants(other, named("me")), "{other}");
+            assert!(!rules.may_have_subscribed(other, named("me")), "{other}");
         }
     }
 

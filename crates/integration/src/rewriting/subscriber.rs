@@ -1,36 +1,41 @@
 //! Subscriptions that the server makes for each client that connects.
 
-use broker::{ClientNames, Event, EventKind, Profile, Scope, Selector};
+use broker::{ClientNames, Event, EventKind, Profile, Selector, SelectorScope};
 use config::ServerSubscription;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, QoS};
 use node::Observer;
 
-use super::{Configured, widens_filter};
+use super::{ModuleObserver, widens_filter};
 
-/// The configured subscriptions.
+/// The observer that adds the configured subscriptions to each client that connects.
 #[derive(Clone)]
-pub struct Subscriber(Vec<Template>);
+pub struct AutoSubscriber(Vec<SubscriptionTemplate>);
 
-impl Configured for Subscriber {
+impl ModuleObserver for AutoSubscriber {
     const NAME: &str = "emqx_mod_subscription";
 
     fn new(settings: &config::Rewriting) -> Result<Self, String> {
-        settings.subscriptions.iter().map(Template::new).collect::<Result<_, _>>().map(Subscriber)
+        settings
+            .subscriptions
+            .iter()
+            .map(SubscriptionTemplate::new)
+            .collect::<Result<_, _>>()
+            .map(AutoSubscriber)
     }
 }
 
-impl Observer for Subscriber {
+impl Observer for AutoSubscriber {
     fn selector(&self) -> Selector {
-        Selector::new(self.0.first().map(|_| EventKind::Subscribing).as_slice(), Scope::All)
+        Selector::new(self.0.first().map(|_| EventKind::Subscribing).as_slice(), SelectorScope::All)
     }
 
-    fn event(&mut self, _: &Event<'_>, _: Epoch) {}
+    fn on_event(&mut self, _: &Event<'_>, _: Epoch) {}
 
-    fn subscriptions(&self, client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        let each = |template: &Template| {
-            let Some(filter) = template.filled(client.into()) else {
+    fn auto_subscriptions(&self, client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        let each = |template: &SubscriptionTemplate| {
+            let Some(filter) = template.render_filter(client.into()) else {
                 let (client, filter) = (client.id(), &template.text);
                 tracing::info!(
                     client,
@@ -45,22 +50,22 @@ impl Observer for Subscriber {
         self.0.iter().filter_map(each).collect()
     }
 
-    fn grants(&self, filter: &str, to: ClientNames<'_>) -> bool {
-        let mut own = self.0.iter().filter_map(|template| template.filled(to));
+    fn may_have_subscribed(&self, filter: &str, to: ClientNames<'_>) -> bool {
+        let mut own = self.0.iter().filter_map(|template| template.render_filter(to));
         own.any(|text| ParsedFilter::parse(&text, None).is_some_and(|parsed| parsed.filter() == filter))
     }
 }
 
 #[derive(Clone)]
-struct Template {
+struct SubscriptionTemplate {
     text: String,
     /// The number of levels in `$share/GROUP/` or `$queue/`.
     prefix_levels: usize,
     options: SubscriptionOptions,
 }
 
-impl Template {
-    fn new(settings: &ServerSubscription) -> Result<Template, String> {
+impl SubscriptionTemplate {
+    fn new(settings: &ServerSubscription) -> Result<SubscriptionTemplate, String> {
         fn pick<T: Copy>(number: i64, values: &[T]) -> Option<T> {
             values.get(usize::try_from(number).ok()?).copied()
         }
@@ -82,11 +87,12 @@ impl Template {
             retain_handling: pick(settings.retain_handling, &handlings)
                 .ok_or_else(|| invalid("rh must be 0, 1 or 2"))?,
         };
-        Ok(Template { text, prefix_levels, options })
+        Ok(SubscriptionTemplate { text, prefix_levels, options })
     }
 
-    /// `None` if a name is missing, would widen the filter, or makes it too long.
-    fn filled(&self, names: ClientNames<'_>) -> Option<String> {
+    /// Inserts the client id and user name. Returns `None` if a name is missing, would widen the filter, or makes it too
+    /// long.
+    fn render_filter(&self, names: ClientNames<'_>) -> Option<String> {
         let levels = self.text.split('/').enumerate().map(|(at, level)| {
             let name = match level {
                 "%c" => names.client_id,
@@ -116,9 +122,10 @@ mod tests {
             ("$share/g/%c/#", "$SYS", None),
         ] {
             let template =
-                Template::new(&ServerSubscription { topic: topic.into(), ..Default::default() }).unwrap();
+                SubscriptionTemplate::new(&ServerSubscription { topic: topic.into(), ..Default::default() })
+                    .unwrap();
             assert_eq!(
-                template.filled(ClientNames { client_id, username: "" }).as_deref(),
+                template.render_filter(ClientNames { client_id, username: "" }).as_deref(),
                 expected,
                 "{topic}"
             );

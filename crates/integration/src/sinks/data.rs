@@ -1,9 +1,12 @@
-//! The data of a record: the byte of its format, and parts. A part is its length (4 bytes, big endian) and its bytes.
+//! The encoding of record data: a format byte, followed by parts. Each part is its length (4 bytes, big endian) and its
+//! bytes.
 
-/// The cause for data of another format. The type of its action has changed while it waited.
+/// The error for a record in the format of another sink. This happens if the action type changes while the record is
+/// buffered.
 pub const FOREIGN: &str = "the record was made for another type of resource";
 
-/// These numbers are on disk. A sink that changes its parts takes a new one, and goes on reading the old one.
+/// The format byte of record data, which is stored on disk. A sink that changes its layout adds a number, and still reads
+/// the old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Kafka = 0x80,
@@ -19,20 +22,20 @@ pub enum Format {
     Unrendered = 0xff,
 }
 
-pub struct Writer<'a>(&'a mut Vec<u8>);
+pub struct PartWriter<'a>(&'a mut Vec<u8>);
 
-impl<'a> Writer<'a> {
-    pub fn new(format: Format, out: &'a mut Vec<u8>) -> Writer<'a> {
+impl<'a> PartWriter<'a> {
+    pub fn new(format: Format, out: &'a mut Vec<u8>) -> PartWriter<'a> {
         out.push(format as u8);
-        Writer(out)
+        PartWriter(out)
     }
 
-    pub fn part(&mut self, bytes: &[u8]) {
-        self.part_with(|out| out.extend_from_slice(bytes));
+    pub fn write_part(&mut self, bytes: &[u8]) {
+        self.write_part_with(|out| out.extend_from_slice(bytes));
     }
 
     /// Adds the bytes that `write` appends as one part.
-    pub fn part_with<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    pub fn write_part_with<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         self.0.extend([0; 4]);
         let start = self.0.len();
         let result = write(self.0);
@@ -42,13 +45,13 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The parts of a record.
+/// An iterator over the length-prefixed parts of the data of a record.
 #[derive(Clone)]
-pub struct Reader<'a>(&'a [u8]);
+pub struct PartReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
-    pub fn new(format: Format, data: &'a [u8]) -> Option<Reader<'a>> {
-        data.strip_prefix(&[format as u8]).map(Reader)
+impl<'a> PartReader<'a> {
+    pub fn new(format: Format, data: &'a [u8]) -> Option<PartReader<'a>> {
+        data.strip_prefix(&[format as u8]).map(PartReader)
     }
 
     pub fn next_text(&mut self) -> Option<&'a str> {
@@ -56,7 +59,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl<'a> Iterator for Reader<'a> {
+impl<'a> Iterator for PartReader<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {

@@ -1,7 +1,7 @@
 //! The HTTP sink: one request for each record.
 //!
-//! A key has one request in flight, because a later one could succeed while an earlier one has to be repeated. Requests of different keys
-//! go side by side, and are pipelined while the receiver is fast.
+//! Each order key has at most one request in flight, because a later request could succeed while an earlier request has to
+//! be retried. Requests of different keys run in parallel, and are pipelined while the receiver is fast.
 
 mod action;
 mod completing;
@@ -15,30 +15,32 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use config::BackEndTls;
-use net::http::pipelined::{Answer, Break, Connection, Endpoint, Requests, StatusCode};
-use net::http::{ConnectError, Pause};
+use net::http::pipelined::{Connection, Endpoint, ExchangeError, RequestBatch, ResponseHead, StatusCode};
+use net::http::{ConnectError, RetryAfterPause};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits, pause_before_waiting};
+use crate::delivery::{
+    BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits, pause_before_waiting,
+};
 pub use action::{DATA_TO_WEBSERVER, WEB_HOOK};
-pub use completing::Completing;
-use depth::Depth;
-pub use request::Head;
-use request::{Base, Request};
+pub use completing::RequestCompletingSink;
+use depth::PipelineDepth;
+pub use request::RequestHead;
+use request::{BaseUrlParts, Request};
 
 const POOL_SIZE_MAX: usize = 1_024;
-/// With so many missing answers a pause is cheaper than a wake-up for each.
+/// With at least this many responses outstanding, a short sleep is cheaper than a wake-up for each response.
 const PAUSE_FROM: usize = 4;
 
 #[derive(Clone)]
 pub struct HttpOptions {
-    /// A user name and password in it are sent by basic authentication.
+    /// The URL of the server. A user name and password in the URL are sent by basic authentication.
     pub url: String,
     pub tls: BackEndTls,
-    /// Most connections.
+    /// Maximum number of connections.
     pub pool_size: usize,
     pub connect_timeout: Duration,
     pub request_timeout: Duration,
@@ -47,25 +49,25 @@ pub struct HttpOptions {
 
 pub struct HttpSink {
     endpoint: Endpoint,
-    base: Base,
+    base: BaseUrlParts,
     options: HttpOptions,
-    /// One for each connection, for all queues together.
+    /// One permit for each connection of the pool, shared by all queues.
     permits: Semaphore,
     idle: Mutex<Vec<Connection>>,
-    /// Index of the address of the host that new connections try first. A failure moves it on.
+    /// Index of the host address that new connections try first. A failure advances it to the next address.
     first_address: AtomicUsize,
-    depth: Mutex<Depth>,
-    /// A request has got no answer since the last probe that the server has passed.
+    depth: Mutex<PipelineDepth>,
+    /// Whether a request has got no response since the last successful probe.
     was_silent: AtomicBool,
-    /// It holds for all queues.
-    pause: Pause,
+    /// The pause that the server has requested with `Retry-After`. It applies to all queues.
+    pause: RetryAfterPause,
 }
 
 impl HttpSink {
     /// Reads the certificate files, and opens no connection.
     ///
     /// # Errors
-    /// The option that cannot be used.
+    /// An option is invalid. The error names the option.
     pub fn new(options: &HttpOptions) -> Result<HttpSink, String> {
         if options.connect_timeout.is_zero() || options.request_timeout.is_zero() {
             return Err("connect_timeout and request_timeout must be longer than 0".into());
@@ -73,7 +75,7 @@ impl HttpSink {
         let endpoint = Endpoint::new(&options.url, &options.tls)?;
         let pool_size = options.pool_size.clamp(1, POOL_SIZE_MAX);
         Ok(HttpSink {
-            base: Base::new(&endpoint),
+            base: BaseUrlParts::new(&endpoint),
             endpoint,
             options: HttpOptions { pool_size, ..options.clone() },
             permits: Semaphore::new(pool_size),
@@ -81,12 +83,12 @@ impl HttpSink {
             first_address: AtomicUsize::new(0),
             depth: Mutex::default(),
             was_silent: AtomicBool::new(false),
-            pause: Pause::default(),
+            pause: RetryAfterPause::default(),
         })
     }
 
-    /// Returns outcomes for the first records. The others were not answered.
-    async fn send_some(&self, batch: &[Record]) -> Vec<Outcome> {
+    /// Sends the first records of a batch, and returns their outcomes. The remaining records got no response.
+    async fn send_first_records(&self, batch: &[Record]) -> Vec<Outcome> {
         let requests: Vec<_> = batch.iter().map_while(|record| Request::parse(&record.data)).collect();
         if requests.is_empty() {
             return vec![Outcome::Rejected("the record is no HTTP request".into())];
@@ -96,7 +98,7 @@ impl HttpSink {
             return vec![Outcome::Retry(why); requests.len()];
         }
         let requests = &requests[..requests.len().min(self.limits().batch_max)];
-        // Only a connection that has stayed open after an answer gets several requests.
+        // Pipelining is used only on a connection that has stayed open after a response.
         if requests.len() > 1
             && let Some(connection) = self.take_idle()
         {
@@ -114,8 +116,9 @@ impl HttpSink {
         let (answers, ended) = self.exchange(connection, requests).await;
         let mut outcomes = Vec::with_capacity(requests.len());
         for (answer, request) in answers.iter().zip(requests) {
-            let mut outcome = classify(answer.status);
-            // A server that cannot pipeline may take good requests for a malformed one.
+            let mut outcome = classify_status(answer.status);
+            // A server that does not support pipelining may reject valid pipelined requests as malformed, so the request is
+            // sent alone.
             if matches!(outcome, Outcome::Rejected(_))
                 && (!is_proven || (answer.status == 400 && answer.is_last))
             {
@@ -128,7 +131,7 @@ impl HttpSink {
         }
         if let Some(why) = ended.err().filter(|_| answers.len() < requests.len()) {
             self.depth.lock().suspend(Instant::now());
-            outcomes.push(Outcome::Retry(self.explain(&why)));
+            outcomes.push(Outcome::Retry(self.describe_break(&why)));
         }
         outcomes
     }
@@ -145,29 +148,30 @@ impl HttpSink {
             };
             match self.exchange(connection, std::slice::from_ref(request)).await {
                 // The server may have closed the idle connection just now.
-                (answers, Err(Break::Closed(_))) if answers.is_empty() && is_reused => {}
+                (answers, Err(ExchangeError::Closed(_))) if answers.is_empty() && is_reused => {}
                 (answers, Err(why)) if answers.is_empty() => {
                     self.was_silent.store(true, Ordering::Relaxed);
-                    return Outcome::Failed(self.explain(&why));
+                    return Outcome::Failed(self.describe_break(&why));
                 }
-                (answers, _) => return classify(answers[0].status),
+                (answers, _) => return classify_status(answers[0].status),
             }
         }
     }
 
-    /// Sends `OPTIONS`, which has no effect (RFC 9110, 9.2.1). Many handlers answer it with an error, so most statuses will do.
-    async fn ask_for_options(&self) -> Result<(), String> {
+    /// Probes with `OPTIONS`, which has no side effects (RFC 9110, 9.2.1). Many servers answer it with an error, so most
+    /// statuses pass.
+    async fn probe_with_options(&self) -> Result<(), String> {
         let mut data = Vec::new();
-        Head::new("OPTIONS", [])?.encode(&[], &mut data);
+        RequestHead::new("OPTIONS", [])?.encode(&[], &mut data);
         let bytes = self.base.encode(Request::parse(&data).as_slice());
         let requests =
-            Requests { bytes: &bytes, count: 1, limit: self.options.request_timeout, on_wait: |_| () };
+            RequestBatch { bytes: &bytes, count: 1, limit: self.options.request_timeout, on_wait: |_| () };
         let mut answers = Vec::new();
         let ended = self.connect().await?.exchange(requests, &mut answers).await;
-        match answers.first().map(|answer| classify(answer.status)) {
+        match answers.first().map(|answer| classify_status(answer.status)) {
             Some(Outcome::Retry(why)) => Err(why),
             Some(_) => Ok(()),
-            None => ended.map_err(|why| self.explain(&why)),
+            None => ended.map_err(|why| self.describe_break(&why)),
         }
     }
 
@@ -175,7 +179,7 @@ impl HttpSink {
         &self,
         mut connection: Connection,
         requests: &[Request<'_>],
-    ) -> (Vec<Answer>, Result<(), Break>) {
+    ) -> (Vec<ResponseHead>, Result<(), ExchangeError>) {
         let (bytes, count) = (self.base.encode(requests), requests.len());
         let on_wait = |missing| {
             if missing >= PAUSE_FROM {
@@ -184,15 +188,15 @@ impl HttpSink {
         };
         let (began, first_address) = (Instant::now(), self.first_address.load(Ordering::Relaxed));
         let mut answers = Vec::with_capacity(count);
-        let requests = Requests { bytes: &bytes, count, limit: self.options.request_timeout, on_wait };
+        let requests = RequestBatch { bytes: &bytes, count, limit: self.options.request_timeout, on_wait };
         let ended = connection.exchange(requests, &mut answers).await;
-        answers.iter().for_each(|answer| self.pause.note(answer.status, answer.retry_after));
+        answers.iter().for_each(|answer| self.pause.record_response(answer.status, answer.retry_after));
         if connection.is_reusable() {
             let mut depth = self.depth.lock();
             depth.is_proven |= count > 1 && answers.iter().all(|answer| answer.status < 300);
             depth.adapt(count, began, Instant::now(), connection.round_trip);
             self.idle.lock().push(connection);
-        } else if ended == Err(Break::TimedOut) {
+        } else if ended == Err(ExchangeError::TimedOut) {
             // The host may be gone, and its name may have another address.
             self.idle.lock().clear();
             self.first_address.fetch_max(first_address + 1, Ordering::Relaxed);
@@ -220,12 +224,14 @@ impl HttpSink {
         Err(why)
     }
 
-    fn explain(&self, why: &Break) -> String {
+    fn describe_break(&self, why: &ExchangeError) -> String {
         let host = &self.endpoint.host;
         match why {
-            Break::TimedOut => format!("{host} gave no answer within {:?}", self.options.request_timeout),
-            Break::Closed(why) => format!("{host} gave no answer: {why}"),
-            Break::Invalid(why) => format!("{host} gave no valid answer: {why}"),
+            ExchangeError::TimedOut => {
+                format!("{host} gave no answer within {:?}", self.options.request_timeout)
+            }
+            ExchangeError::Closed(why) => format!("{host} gave no answer: {why}"),
+            ExchangeError::Invalid(why) => format!("{host} gave no valid answer: {why}"),
         }
     }
 }
@@ -233,7 +239,7 @@ impl HttpSink {
 impl Sink for HttpSink {
     fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
-            let mut outcomes = self.send_some(batch).await;
+            let mut outcomes = self.send_first_records(batch).await;
             outcomes.resize(batch.len(), Outcome::Skipped);
             outcomes
         })
@@ -243,25 +249,25 @@ impl Sink for HttpSink {
         Box::pin(async { self.connect().await.map(drop) })
     }
 
-    /// The status of an answer has said whether the server is sick. So only silence needs a further request. A repeated
-    /// request would show more, but may have an effect.
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    /// The status of a response already shows whether the server is healthy, so a probe request is sent only after a missing
+    /// response. Repeating the real request would show more, but may have side effects.
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async {
             self.check_pause()?;
             if self.was_silent.load(Ordering::Relaxed) {
-                self.ask_for_options().await?;
+                self.probe_with_options().await?;
                 self.was_silent.store(false, Ordering::Relaxed);
             }
-            Ok(Probed::Answers)
+            Ok(ProbeResult::Answers)
         })
     }
 
     fn limits(&self) -> SinkLimits {
         let batch_max = if self.options.is_pipelining { self.depth.lock().requests } else { 1 };
-        SinkLimits { lanes: self.options.pool_size, batch_max, order: Order::ByKey }
+        SinkLimits { lanes: self.options.pool_size, batch_max, order: KeyOrdering::ByKey }
     }
 
-    /// Headers and queries are left out, as they may have secrets.
+    /// Headers and the query string are omitted, because they may contain secrets.
     fn describe(&self, data: &[u8]) -> Value {
         let request = Request::parse(data);
         let target = request.as_ref().map(|request| self.base.method_and_path(request)).unwrap_or_default();
@@ -269,17 +275,17 @@ impl Sink for HttpSink {
     }
 }
 
-/// The cause does not quote the body, in which a server may echo a secret.
-fn classify(status: u16) -> Outcome {
+/// Maps an HTTP status to an outcome. The error text does not quote the body, in which a server may echo a secret.
+fn classify_status(status: u16) -> Outcome {
     let cause = || {
         let reason = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
         format!("the answer is {status} {}", reason.unwrap_or_default()).trim_end().to_owned()
     };
     match status {
         200..300 => Outcome::Delivered,
-        // With 409 an earlier request with the same `Idempotency-Key` is still at work, and may yet fail.
+        // 409 means that an earlier request with the same `Idempotency-Key` is still being processed, and may still fail.
         409 | 429 | 502..=504 => Outcome::Retry(cause()),
-        // A wrong setting, a deployment or a quota causes these for all records.
+        // These statuses come from a wrong setting, a deployment or a quota, and so affect all records.
         300..=399 | 401..=405 | 407 | 507 | 509 | 511 | 520..=530 => Outcome::Blocked(cause()),
         408 => Outcome::Failed(cause()),
         _ if status / 100 == 4 => Outcome::Rejected(cause()),

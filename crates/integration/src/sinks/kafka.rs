@@ -1,6 +1,6 @@
 //! The Kafka sink and source.
 //!
-//! Each action has a producer of its own: the acknowledgements are a setting of the producer, and a failure ends all its batches.
+//! Each action has its own producer, because `acks` is a setting of the producer, and a failure aborts all its batches.
 
 mod action;
 mod headers;

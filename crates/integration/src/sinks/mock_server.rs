@@ -1,4 +1,4 @@
-//! An HTTP server on this host with prepared answers, and the steps that the tests of its sinks share.
+//! A local HTTP server with prepared responses, and the helper functions that the tests of HTTP-based sinks share.
 
 use std::sync::Arc;
 
@@ -7,16 +7,16 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::component::{Encoder, Origin};
+use crate::component::{Encoder, ResultOrigin};
 use crate::delivery::Record;
 use crate::form::{Field, Params};
 use crate::record_id::RecordId;
 
 pub(super) struct MockServer {
     pub port: u16,
-    /// The status and the body of each answer. A request that ends with `hangs` gets none.
+    /// The status and the body of every response. A request that ends with `hangs` gets no response.
     pub answer: Mutex<(u16, String)>,
-    /// With their bodies.
+    /// The received requests, including their bodies.
     pub requests: Mutex<Vec<String>>,
 }
 
@@ -54,7 +54,7 @@ impl MockServer {
     }
 }
 
-/// The usual parameters, with changes and defaults.
+/// Builds parameters from the `usual` values, overridden by `changes`, and fills in the defaults.
 pub(super) fn params(fields: &[Field], usual: serde_json::Value, changes: serde_json::Value) -> Params {
     let pairs = [usual, changes].into_iter().flat_map(|it| serde_json::from_value::<Params>(it).unwrap().0);
     Params(pairs.collect()).complete(fields).unwrap()
@@ -65,6 +65,6 @@ pub(super) fn record(encoder: &impl Encoder, text: &str) -> Result<Record, Strin
     let result =
         rules::Value::object([("topic", text.into()), ("payload", text.into()), ("timestamp", 7_i64.into())]);
     let (origin, mut data) =
-        (Origin { record_id: RecordId::next(Epoch(0)), ..Origin::default() }, Vec::new());
+        (ResultOrigin { record_id: RecordId::next(Epoch(0)), ..ResultOrigin::default() }, Vec::new());
     encoder.encode(&result, &origin, &mut data).map(|()| Record::new(0, Epoch(0), &data))
 }

@@ -1,5 +1,5 @@
-//! The MongoDB sink: one document for each record. The parts of its data are the collection, the document in BSON, and a byte that is 1
-//! if `_id` is made of the record's id.
+//! The MongoDB sink: one document for each record. The parts of the record data are the collection, the document in BSON,
+//! and a byte that is 1 if `_id` is derived from the record id.
 
 mod bson;
 mod document;
@@ -12,38 +12,38 @@ use config::MongoServers;
 use connectors::mongo::{Client, Options, WriteConcern};
 use rules::{Escape, Template, Value};
 
-use super::data::{Format, Writer};
+use super::data::{Format, PartWriter};
 use super::servers::{self, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SSL};
 use super::sql::INSERT_NULL;
-use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
+use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 use document::DocumentTemplate;
 use sink::MongoSink;
 
 const DATABASE_BYTES_MAX: usize = 63;
-/// With the longest name of a database it fits the 235 bytes of a sharded collection.
+/// Maximum length of a collection name. With the longest database name, it fits the 235-byte limit for sharded collections.
 const COLLECTION_BYTES_MAX: usize = 170;
 
-/// Only a replica set has the first one.
+/// The fields of all MongoDB resources. Only a replica set uses the first field.
 #[rustfmt::skip]
 const FIELDS: &[Field] = &[
-    Field::new("rs_set_name", Kind::Text, ["Replica set", "副本集"],
+    Field::new("rs_set_name", FieldKind::Text, ["Replica set", "副本集"],
         ["The name of the replica set. Empty: the one that the servers report.", "副本集的名称。留空则使用服务器报告的名称。"]),
-    Field::new("servers", Kind::Text, ["Servers", "服务器"],
+    Field::new("servers", FieldKind::Text, ["Servers", "服务器"],
         ["`HOST:PORT`, with commas between several members or routers.", "`HOST:PORT`，多个成员或路由以逗号分隔。"]).default("127.0.0.1:27017").required(),
-    Field::new("srv_record", Kind::Flag, ["SRV record", "SRV 记录"],
+    Field::new("srv_record", FieldKind::Flag, ["SRV record", "SRV 记录"],
         ["`servers` is one name, whose SRV and TXT records describe the servers.", "`servers` 是一个域名，由其 SRV 和 TXT 记录给出服务器。"]).default("false"),
-    Field::new("database", Kind::Text, ["Database", "数据库"], ["The database with the collections.", "集合所在的数据库。"]).default("mqtt").required(),
-    Field::new("login", Kind::Text, ["User name", "用户名"], ["Empty: no login.", "留空则不登录。"]).default(""),
+    Field::new("database", FieldKind::Text, ["Database", "数据库"], ["The database with the collections.", "集合所在的数据库。"]).default("mqtt").required(),
+    Field::new("login", FieldKind::Text, ["User name", "用户名"], ["Empty: no login.", "留空则不登录。"]).default(""),
     PASSWORD,
-    Field::new("auth_source", Kind::Text, ["Database of the account", "认证数据库"],
+    Field::new("auth_source", FieldKind::Text, ["Database of the account", "认证数据库"],
         ["Empty: that of the TXT record, or `admin`.", "留空则使用 TXT 记录中的数据库或 `admin`。"]),
-    Field::new("w_mode", Kind::Choice(&["safe", "unsafe", "undef"]), ["Write mode", "写模式"],
+    Field::new("w_mode", FieldKind::Choice(&["safe", "unsafe", "undef"]), ["Write mode", "写模式"],
         ["`safe` and `undef` wait for the disks of a majority. `unsafe` waits only for the memory of the primary.",
          "`safe` 和 `undef` 等待多数成员写入磁盘；`unsafe` 仅等待主节点写入内存。"]).default("safe"),
-    Field::new("connectTimeoutMS", Kind::Number(1, 3_600_000), ["Connect timeout", "连接超时"],
+    Field::new("connectTimeoutMS", FieldKind::Number(1, 3_600_000), ["Connect timeout", "连接超时"],
         ["Milliseconds for a new connection. `request_timeout` limits it too.", "建立连接的毫秒数，同时受 `request_timeout` 限制。"]).default("20000"),
     POOL_SIZE, REQUEST_TIMEOUT, SSL, CACERTFILE, KEYFILE, CERTFILE, VERIFY, SERVER_NAME,
 ];
@@ -84,8 +84,8 @@ pub const DATA_TO_MONGO: ActionType = ActionType {
     description: ["Inserts a document for each result.", "为每个结果插入一个文档。"],
     resource_types: &[SINGLE.name, REPLICA_SET.name, SHARDED.name],
     fields: &[
-        Field::new("collection", Kind::Text, ["Collection", "集合"], ["A template for the name of the collection.", "集合名称的模板。"]).required(),
-        Field::new("payload_tmpl", Kind::LongText, ["Document", "文档"],
+        Field::new("collection", FieldKind::Text, ["Collection", "集合"], ["A template for the name of the collection.", "集合名称的模板。"]).required(),
+        Field::new("payload_tmpl", FieldKind::LongText, ["Document", "文档"],
             ["A JSON object with placeholders in its values, or one placeholder for an object. Empty: the whole result.",
              "值中含占位符的 JSON 对象，或代表一个对象的单个占位符。留空则保存完整结果。"]).default(""),
         INSERT_NULL.advanced(),
@@ -140,7 +140,7 @@ fn open(topology: Topology, config: &Params, environment: &Environment) -> Resul
     Ok(Arc::new(MongoSink::new(client, concern, lanes as usize)))
 }
 
-struct Templates {
+struct MongoEncoder {
     collection: Template,
     document: DocumentTemplate,
 }
@@ -151,7 +151,7 @@ fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dy
     }
     let document =
         DocumentTemplate::new(params.text("payload_tmpl")).map_err(|why| format!("payload_tmpl: {why}"))?;
-    let templates = Templates {
+    let templates = MongoEncoder {
         collection: Template::new(params.text("collection"), Escape::Plain)?,
         document: if params.flag(INSERT_NULL.name) { document.with_null_for_missing() } else { document },
     };
@@ -159,7 +159,7 @@ fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dy
     Ok(Box::new(templates))
 }
 
-impl Templates {
+impl MongoEncoder {
     fn write_collection(&self, result: &Value<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let start = out.len();
         self.collection.render(result, out)?;
@@ -179,12 +179,12 @@ impl Templates {
     }
 }
 
-impl Encoder for Templates {
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut data = Writer::new(Format::Mongo, out);
-        data.part_with(|out| self.write_collection(result, out))?;
-        let has_own_id = data.part_with(|out| self.document.write(result, origin.record_id, out))?;
-        data.part(&[has_own_id.into()]);
+impl Encoder for MongoEncoder {
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut data = PartWriter::new(Format::Mongo, out);
+        data.write_part_with(|out| self.write_collection(result, out))?;
+        let has_own_id = data.write_part_with(|out| self.document.write(result, origin.record_id, out))?;
+        data.write_part(&[has_own_id.into()]);
         Ok(())
     }
 }
@@ -205,7 +205,7 @@ mod tests {
     fn neither_a_device_nor_the_template_can_name_a_reserved_collection() {
         let encoder = compiled("${c}", "safe").unwrap();
         let encode = |name: &str| {
-            encoder.encode(&Value::object([("c", name.into())]), &Origin::default(), &mut vec![])
+            encoder.encode(&Value::object([("c", name.into())]), &ResultOrigin::default(), &mut vec![])
         };
         assert_eq!(encode("plant.温度/1"), Ok(()));
         for name in ["", "$cmd", "system.js", "a..b", "a\0b", &"x".repeat(171)] {

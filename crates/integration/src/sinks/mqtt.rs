@@ -1,4 +1,4 @@
-//! The sink for another MQTT broker, of bridges and of rules. The data of a record is a message in its canonical encoding.
+//! The sink that bridges and rules use for another MQTT broker. The data of a record is a message in its canonical encoding.
 
 mod action;
 pub mod echoes;
@@ -14,41 +14,42 @@ use connectors::mqtt::{Client, PublishError};
 use mqtt::Message;
 use serde_json::{Value, json};
 
-use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
 pub use action::{BRIDGE_MQTT, DATA_TO_MQTT_BROKER};
-use echoes::Echoes;
+use echoes::ExpectedEchoes;
 use own_echoes::OwnEchoes;
 
-/// The window slides within a batch, and runs empty at its end.
+/// Maximum number of records in a batch. It is large, because the inflight window runs empty at the end of each batch.
 pub(crate) const BATCH_MAX: usize = 4_096;
 
 pub(crate) struct MqttSink {
-    /// One for each lane.
+    /// The MQTT clients, one for each lane of parallel batches.
     pub clients: Vec<Arc<Client>>,
-    pub echoes: Arc<Echoes>,
-    /// The bridge on this connection, if `echoes` shall not expect its messages there.
+    pub echoes: Arc<ExpectedEchoes>,
+    /// The name of the bridge that owns this connection, if `echoes` must not expect its messages to return to that bridge.
     pub no_local: Option<String>,
-    /// Expects them instead, if the other broker may return them.
+    /// Tracks the echoes on the bridge's own connection, if the remote broker may send the bridge's messages back.
     pub own_echoes: Option<Arc<OwnEchoes>>,
     pub sent: Arc<AtomicU64>,
 }
 
 impl MqttSink {
     async fn publish(&self, client: &Client, messages: Vec<Message>) -> Vec<Outcome> {
-        // An echo may come before the acknowledgement.
+        // Registers the expected echoes first, because an echo may arrive before the acknowledgement.
         let expected = self.echoes.expect(&messages, self.no_local.as_deref());
         let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
         let echoes_at = |bridge: &str| {
-            let all = self.echoes.at_bridge(&messages, bridge).into_iter();
-            all.map(|(at, fingerprint)| (at, own_echoes::echo_of(&messages[at], fingerprint))).collect()
+            let all = self.echoes.hashes_for_bridge(&messages, bridge).into_iter();
+            all.map(|(at, fingerprint)| (at, own_echoes::own_echo_hash(&messages[at], fingerprint))).collect()
         };
         let sending = own.map(|(own, bridge)| own.expect(|| echoes_at(bridge)));
         let results = client.publish(messages).await;
         if let Some(sending) = sending {
             sending.finish(|at| results[at].is_ok());
         }
-        self.echoes
-            .withdraw(expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo));
+        self.echoes.cancel_expected(
+            expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo),
+        );
         self.sent.fetch_add(results.iter().flatten().count() as u64, Ordering::Relaxed);
         let outcome = |result| match result {
             Ok(()) => Outcome::Delivered,
@@ -64,7 +65,7 @@ impl Sink for MqttSink {
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
             let client = &self.clients[lane % self.clients.len()];
-            if let Err(why) = client.connected().await {
+            if let Err(why) = client.wait_connected().await {
                 return vec![Outcome::Retry(why); batch.len()];
             }
             let messages: Vec<_> = batch.iter().map(|record| Message::from_bytes(&record.data)).collect();
@@ -72,7 +73,7 @@ impl Sink for MqttSink {
                 self.publish(client, messages.iter().flatten().cloned().collect()).await.into_iter();
             let outcome = |(record, message): (&Record, Result<Message, _>)| match message {
                 Ok(_) => outcomes.next().unwrap_or(Outcome::Skipped),
-                // The action has left out a message that came from this broker.
+                // Empty data means that the action has skipped a message that came from this broker.
                 Err(_) if record.data.is_empty() => Outcome::Delivered,
                 Err(_) => {
                     Outcome::Rejected("the record is no valid MQTT message; its topic may be too long".into())
@@ -83,16 +84,17 @@ impl Sink for MqttSink {
     }
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.clients[0].check())
+        Box::pin(self.clients[0].check_connection())
     }
 
-    /// The connection judges denials itself. A scan would take a message of QoS 0, which no broker answers, for proof.
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    /// Always fails: the connection classifies denials itself, and a trial with QoS 0, which gets no answer, would prove
+    /// nothing.
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async { Err("a broker cannot be asked whether it would accept a message".into()) })
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: self.clients.len(), batch_max: BATCH_MAX, order: Order::ByLane }
+        SinkLimits { lanes: self.clients.len(), batch_max: BATCH_MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> Value {

@@ -1,6 +1,6 @@
 //! The sinks for S3 and for files. A record is a line, and the records of a batch that share a folder become one object.
 //!
-//! The name of an object is made of the ids of its records. So a repeated batch replaces only itself, whichever node sends it.
+//! The name of an object is derived from its record ids. So a resent batch overwrites only its own object, from any node.
 
 mod action;
 mod files;
@@ -20,17 +20,17 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::data::FOREIGN;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 pub use action::{DATA_TO_FILE, DATA_TO_S3};
 pub use files::BACKEND_FILE;
 use line::Line;
 pub use s3::BACKEND_S3;
 
-/// An attempt begins no further objects after this time, so that the pipeline learns of its progress.
+/// A send attempt starts no further objects after this time, so that it reports its progress to the pipeline.
 const ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
-/// A place for objects.
-trait Store: Send + Sync + 'static {
+/// A storage back end for objects: an S3 bucket or a local directory.
+trait ObjectStore: Send + Sync + 'static {
     /// Stores the whole object durably, or nothing of it.
     fn put(&self, object: Object) -> impl Future<Output = Outcome> + Send;
 
@@ -38,7 +38,7 @@ trait Store: Send + Sync + 'static {
 }
 
 struct Object {
-    /// With its folder.
+    /// The name of the object, including its folder.
     name: String,
     lines: Vec<u8>,
     is_compressed: bool,
@@ -46,18 +46,18 @@ struct Object {
 
 struct ObjectSink<S> {
     store: S,
-    /// Objects that are written side by side.
+    /// Maximum number of objects that are written in parallel.
     pool_size: usize,
 }
 
-/// The lines of one object, with their positions in the batch. It is not empty.
-type Group<'a> = Vec<(usize, Line<'a>)>;
+/// The lines of one object, with their indexes in the batch. The list is never empty.
+type ObjectLines<'a> = Vec<(usize, Line<'a>)>;
 
-impl<S: Store> Sink for ObjectSink<S> {
+impl<S: ObjectStore> Sink for ObjectSink<S> {
     fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
             let (mut outcomes, began) = (vec![Outcome::Skipped; batch.len()], Instant::now());
-            for groups in group(batch, &mut outcomes).chunks(self.pool_size) {
+            for groups in group_by_folder(batch, &mut outcomes).chunks(self.pool_size) {
                 let results =
                     join_all(groups.iter().map(|group| self.store.put(Object::new(group, batch)))).await;
                 for (group, result) in groups.iter().zip(&results) {
@@ -78,7 +78,7 @@ impl<S: Store> Sink for ObjectSink<S> {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: self.pool_size, batch_max: usize::MAX, order: Order::ByLane }
+        SinkLimits { lanes: self.pool_size, batch_max: usize::MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> Value {
@@ -87,10 +87,10 @@ impl<S: Store> Sink for ObjectSink<S> {
     }
 }
 
-/// Sorts the records into folders, the folder of the oldest first, and rejects those of other sinks. A folder gets only one object of
-/// a batch, which keeps its records in order.
-fn group<'a>(batch: &'a [Record], outcomes: &mut [Outcome]) -> Vec<Group<'a>> {
-    let (mut groups, mut by_folder) = (Vec::<Group>::new(), HashMap::new());
+/// Groups the records by folder, starting with the folder of the oldest record, and rejects records of other sinks. Each
+/// folder gets only one object per batch, which keeps its records in order.
+fn group_by_folder<'a>(batch: &'a [Record], outcomes: &mut [Outcome]) -> Vec<ObjectLines<'a>> {
+    let (mut groups, mut by_folder) = (Vec::<ObjectLines>::new(), HashMap::new());
     for (at, record) in batch.iter().enumerate() {
         let Some(line) = Line::parse(&record.data) else {
             outcomes[at] = Outcome::Rejected(FOREIGN.into());
@@ -107,7 +107,7 @@ fn group<'a>(batch: &'a [Record], outcomes: &mut [Outcome]) -> Vec<Group<'a>> {
 }
 
 impl Object {
-    fn new(group: &Group<'_>, batch: &[Record]) -> Object {
+    fn new(group: &ObjectLines<'_>, batch: &[Record]) -> Object {
         let (first, Line { id, folder, is_compressed, .. }) = group[0];
         let (mut ids, mut lines) = (Vec::new(), Vec::new());
         for (_, line) in group {
@@ -126,7 +126,7 @@ impl Object {
         }
     }
 
-    /// Returns the content. Compression takes too long for the thread `sinks`.
+    /// Returns the content, compressed if requested. Must not run on the thread `sinks`, because compression is slow.
     fn into_bytes(self) -> Vec<u8> {
         if !self.is_compressed {
             return self.lines;

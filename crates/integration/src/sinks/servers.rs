@@ -1,4 +1,4 @@
-//! The fields that name the servers of a resource, and the outcomes for the errors of its connector.
+//! The form fields for the servers of a resource, and the mapping of connector errors to delivery outcomes.
 
 use std::time::Duration;
 
@@ -7,23 +7,23 @@ use connectors::{Fault, Server, TimeLimits};
 
 use crate::delivery::Outcome;
 use crate::environment::Environment;
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 
 pub const SSL: Field =
-    Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"])
+    Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"])
         .default("false");
 pub const PASSWORD: Field = Field::new(
     "password",
-    Kind::Password,
+    FieldKind::Password,
     ["Password", "密码"],
     ["The password of the account.", "账户的密码。"],
 )
 .default("");
 #[rustfmt::skip]
-pub const POOL_SIZE: Field = Field::new("pool_size", Kind::Number(1, 1_024), ["Pool size", "连接池大小"],
+pub const POOL_SIZE: Field = Field::new("pool_size", FieldKind::Number(1, 1_024), ["Pool size", "连接池大小"],
     ["The most batches that each node sends at a time.", "每个节点同时发送的最大批数。"]).default("8");
 #[rustfmt::skip]
-pub const REQUEST_TIMEOUT: Field = Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
+pub const REQUEST_TIMEOUT: Field = Field::new("request_timeout", FieldKind::Duration, ["Request timeout", "请求超时"],
     ["A batch without an answer is repeated after this time, on a new connection.", "超过此时间仍无响应的批次将通过新连接重发。"]).default("5s").advanced();
 
 /// Reads one or more addresses. An error does not quote them, as a URL may have a password.
@@ -53,10 +53,10 @@ pub fn servers(
     tls: Option<BackEndTls>,
     limit: Duration,
 ) -> Result<Vec<Server>, String> {
-    Server::all(addresses, tls.as_ref(), TimeLimits { connect: limit, answer: limit })
+    Server::for_addresses(addresses, tls.as_ref(), TimeLimits { connect: limit, answer: limit })
 }
 
-/// The outcome for the fault of one record.
+/// Maps the connector error for one record to its delivery outcome.
 pub fn outcome(fault: Fault) -> Outcome {
     match fault {
         Fault::NoAnswer(why) => Outcome::Retry(why),

@@ -1,6 +1,7 @@
 //! The sinks for SQL databases. An action is a statement with placeholders, and each placeholder becomes a parameter.
 //!
-//! `lexer` and `syntax` read the statement once, `action` makes the records, and `sink` writes them. Each database has a file of its own.
+//! `lexer` and `syntax` parse the statement once, `action` creates the records, and `sink` writes them. Each database has
+//! its own file.
 
 mod action;
 mod clickhouse;
@@ -19,7 +20,7 @@ pub use form::{INSERT_NULL, SYNC_TIMEOUT};
 pub use mysql::{BACKEND_MYSQL, DATA_TO_MYSQL};
 pub use postgresql::{BACKEND_PGSQL, BACKEND_TIMESCALE, DATA_TO_PGSQL, DATA_TO_TIMESCALEDB, TIMESCALEDB};
 
-/// Returns the templates in the statement of an action. A comment has none.
+/// Returns the templates in the SQL statement of an action. Placeholders in SQL comments are ignored.
 pub fn templates_in(action: &str, sql: &str) -> Vec<String> {
     let dialect = match action {
         name if name == DATA_TO_CLICKHOUSE.name => lexer::Dialect::ClickHouse,

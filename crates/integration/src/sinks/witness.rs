@@ -1,4 +1,4 @@
-//! A record that the server has taken. A probe tries it again, which shows more than a ping (ADR 0066).
+//! Keeps the last record that the server has accepted. A probe sends it again, which shows more than a ping (ADR 0066).
 
 use parking_lot::Mutex;
 
@@ -6,10 +6,10 @@ const BYTES_MAX: usize = 64 << 10;
 
 /// The data of the last delivered record, or a part of it.
 #[derive(Default)]
-pub struct Witness(Mutex<Vec<u8>>);
+pub struct LastDelivered(Mutex<Vec<u8>>);
 
-impl Witness {
-    pub fn keep(&self, data: &[u8]) {
+impl LastDelivered {
+    pub fn remember(&self, data: &[u8]) {
         let mut kept = self.0.lock();
         kept.clear();
         if data.len() <= BYTES_MAX {

@@ -5,19 +5,23 @@ use std::time::Duration;
 
 use broker::delayed;
 use mqtt::Message;
-use node::{Admission, Node, Phase, Publisher};
+use node::{Admission, LifecyclePhase, Node, Publisher};
 use tokio::time::sleep;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
-/// After a failed write. Connected subscribers get the messages again with each attempt.
+/// Delay before a retry after a failed write. It is long, as connected subscribers get the messages again with each attempt.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Returns the messages that may be published, and reports why each other one never can.
-pub(crate) fn publishable(node: &Node, messages: &[Message], mut report: impl FnMut(String)) -> Vec<Message> {
+/// Returns the messages that may be published. For each other message, `report` gets the reason.
+pub(crate) fn filter_publishable(
+    node: &Node,
+    messages: &[Message],
+    mut report: impl FnMut(String),
+) -> Vec<Message> {
     let delays = node.settings().modules.delayed;
     let is_publishable = |message: &&Message| {
         let message = message.view();
-        let topic = delayed::target(message.topic).unwrap_or(message.topic);
+        let topic = delayed::target_topic(message.topic).unwrap_or(message.topic);
         let why = if topic.split('/').next() == Some("$SYS") {
             "only this cluster publishes to $SYS: set a mount point"
         } else if delays && delayed::is_malformed(message.topic, message.created) {
@@ -31,12 +35,13 @@ pub(crate) fn publishable(node: &Node, messages: &[Message], mut report: impl Fn
     messages.iter().filter(is_publishable).cloned().collect()
 }
 
-/// Returns when the messages are safe. A node that starts, joins or stops takes nothing, so the other system keeps them.
-pub(crate) async fn publish_safely(node: &Node, publisher: &Publisher, mut messages: &[Message]) {
+/// Publishes until all messages are confirmed. A starting, joining or stopping node accepts none, so the other system keeps
+/// them.
+pub(crate) async fn publish_until_confirmed(node: &Node, publisher: &Publisher, mut messages: &[Message]) {
     let mut count = messages.len();
     while !messages.is_empty() {
         let (part, rest) = messages.split_at(count.min(messages.len()));
-        if node.phase() != Phase::Running || node.shared.is_closed.load(Ordering::Acquire) {
+        if node.phase() != LifecyclePhase::Running || node.shared.is_closed.load(Ordering::Acquire) {
             sleep(BUSY_PAUSE).await;
         } else if let Ok(receipt) = publisher.publish(part.to_vec(), Admission::New).await {
             if receipt.confirmed().await {
@@ -44,9 +49,10 @@ pub(crate) async fn publish_safely(node: &Node, publisher: &Publisher, mut messa
             } else {
                 sleep(FAILURE_PAUSE).await;
             }
-        } else if part.len() > 1 && part.iter().any(|message| delayed::target(message.view().topic).is_some())
+        } else if part.len() > 1
+            && part.iter().any(|message| delayed::target_topic(message.view().topic).is_some())
         {
-            // The store of delayed messages may never have room for all of them at once.
+            // Halves the batch, because the store of delayed messages may never have capacity for all of them at once.
             count = part.len() / 2;
         } else {
             sleep(BUSY_PAUSE).await;

@@ -1,30 +1,30 @@
-//! The start and the end of sources.
+//! Starting and stopping the tasks of sources.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::{Node, Phase};
+use node::{LifecyclePhase, Node};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::{Inlet, Source, SourceMetrics};
+use super::{Source, SourceChannel, SourceMetrics};
 use crate::delivery::Delivery;
 
 const START_POLL: Duration = Duration::from_millis(50);
 /// Time for a source to acknowledge its last messages and to disconnect.
 const END_LIMIT: Duration = Duration::from_secs(2);
 
-/// The tasks of the sources of a node, also of those that are ending.
+/// The tasks of all sources of a node, including sources that are stopping.
 pub(crate) struct Sources {
     node: Arc<Node>,
     delivery: Delivery,
-    tasks: Mutex<Vec<(Arc<Inlet>, JoinHandle<()>)>>,
+    tasks: Mutex<Vec<(Arc<SourceChannel>, JoinHandle<()>)>>,
 }
 
-/// The source ends when this value is dropped.
-pub(crate) struct RunningSource(Arc<Inlet>);
+/// A handle of a running source. Dropping the handle stops the source.
+pub(crate) struct RunningSource(Arc<SourceChannel>);
 
 impl Sources {
     pub fn new(node: &Arc<Node>, delivery: &Delivery) -> Sources {
@@ -32,21 +32,22 @@ impl Sources {
     }
 
     pub fn start(&self, id: &str, source: Arc<dyn Source>, wants_check: Arc<Notify>) -> RunningSource {
-        let (inlet, mut tasks) = (Arc::new(Inlet::new(id, &self.node, wants_check)), self.tasks.lock());
+        let (channel, mut tasks) =
+            (Arc::new(SourceChannel::new(id, &self.node, wants_check)), self.tasks.lock());
         tasks.retain(|(_, task)| !task.is_finished());
         let former = tasks.extract_if(.., |(other, _)| other.id == id).next().map(|(_, task)| task);
-        tasks.push((inlet.clone(), self.delivery.spawn(run(source, inlet.clone(), former))));
-        RunningSource(inlet)
+        tasks.push((channel.clone(), self.delivery.spawn(run(source, channel.clone(), former))));
+        RunningSource(channel)
     }
 
-    pub fn inlet(&self, id: &str) -> Option<Arc<Inlet>> {
-        self.tasks.lock().iter().map(|(inlet, _)| inlet).find(|inlet| inlet.id == id).cloned()
+    pub fn channel(&self, id: &str) -> Option<Arc<SourceChannel>> {
+        self.tasks.lock().iter().map(|(channel, _)| channel).find(|channel| channel.id == id).cloned()
     }
 
     /// Ends all sources, and waits for them.
     pub async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock());
-        tasks.iter().for_each(|(inlet, _)| _ = inlet.is_ending.send_replace(true));
+        tasks.iter().for_each(|(channel, _)| _ = channel.is_ending.send_replace(true));
         for (_, task) in tasks {
             let _ = task.await;
         }
@@ -65,23 +66,23 @@ impl Drop for RunningSource {
     }
 }
 
-async fn run(source: Arc<dyn Source>, inlet: Arc<Inlet>, former: Option<JoinHandle<()>>) {
+async fn run(source: Arc<dyn Source>, channel: Arc<SourceChannel>, former: Option<JoinHandle<()>>) {
     if let Some(former) = former {
         let _ = former.await;
     }
-    while inlet.node.phase() != Phase::Running && !*inlet.is_ending.borrow() {
+    while channel.node.phase() != LifecyclePhase::Running && !*channel.is_ending.borrow() {
         sleep(START_POLL).await;
     }
-    if *inlet.is_ending.borrow() {
+    if *channel.is_ending.borrow() {
         return;
     }
     let overdue = async {
-        inlet.ending().await;
+        channel.wait_for_stop().await;
         sleep(END_LIMIT).await;
     };
     tokio::select! {
-        () = source.run(&inlet) => {}
+        () = source.run(&channel) => {}
         () = overdue => {}
     }
-    inlet.set_active(false);
+    channel.set_active(false);
 }

@@ -1,9 +1,9 @@
-//! Finds the name that the author of an unknown one has probably meant.
+//! Suggests the known name that a user probably meant by an unknown name.
 
 /// Longer names are cut off in a warning.
 const NAME_CHARACTERS_MAX: usize = 80;
 
-/// The words that different sinks, and EMQX 5, have for one thing.
+/// Groups of parameter names that mean the same thing in different sinks, or in EMQX 5.
 const SYNONYMS: &[&[&str]] = &[
     &["user", "username", "login"],
     &["password", "key", "token"],
@@ -14,16 +14,16 @@ const SYNONYMS: &[&[&str]] = &[
     &["timeout", "request_timeout"],
 ];
 
-/// The warning about a name that is not among the known ones.
-pub fn unknown(name: &str, known: &[&str]) -> String {
-    let name = short(name);
-    match nearest(&name, known) {
+/// Returns the warning for an unknown parameter name, with a suggestion from `known` if one is similar.
+pub fn unknown_name_warning(name: &str, known: &[&str]) -> String {
+    let name = shorten_name(name);
+    match most_similar_name(&name, known) {
         Some(other) => format!("`{name}` is unknown, and has no effect; did you mean `{other}`?"),
         None => format!("`{name}` is unknown, and has no effect"),
     }
 }
 
-pub(super) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
+pub(super) fn most_similar_name<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let typed = name.trim().trim_start_matches('.');
     let name = typed.to_lowercase();
     let known = || known.iter().copied();
@@ -36,19 +36,19 @@ pub(super) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
         .find(|word| word.eq_ignore_ascii_case(&name))
         .or_else(synonym)
         .or_else(|| config::nearest_word(&name, known()).or_else(|| config::nearest_word(typed, known())))
-        // Two swapped letters are too many edits for a short word.
-        .or_else(|| known().find(|word| sorted(word) == sorted(&name)))
+        // Also compares the sorted letters, because in a short word two swapped letters exceed the allowed edit distance.
+        .or_else(|| known().find(|word| sorted_bytes(word) == sorted_bytes(&name)))
         .or_else(|| known().find(|word| word.rsplit('.').next() == name.rsplit('.').next()))
         .or_else(|| known().find(|word| has_part(word, &name) || has_part(&name, word)))
 }
 
-fn sorted(word: &str) -> Vec<u8> {
+fn sorted_bytes(word: &str) -> Vec<u8> {
     let mut bytes = word.as_bytes().to_vec();
     bytes.sort_unstable();
     bytes
 }
 
-/// Returns a name that fits into one line.
-pub(crate) fn short(name: &str) -> String {
+/// Truncates a name and replaces its control characters, so that it fits into one line.
+pub(crate) fn shorten_name(name: &str) -> String {
     name.chars().take(NAME_CHARACTERS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

@@ -4,14 +4,14 @@ use rules::{Selection, Template};
 use serde_json::Value;
 
 use super::WARNINGS_MAX;
-use super::names::{nearest, short};
-use crate::form::{Field, Kind, Params};
+use super::names::{most_similar_name, shorten_name};
+use crate::form::{Field, FieldKind, Params};
 use crate::sinks::sql;
 
 /// The columns that the templates of a source have.
 const SOURCE_COLUMNS: [&str; 7] = ["key", "value", "headers", "topic", "partition", "offset", "ts"];
 
-pub(super) fn of_action(
+pub(super) fn check_action_templates(
     action: &str,
     fields: &[Field],
     params: &Params,
@@ -23,27 +23,27 @@ pub(super) fn of_action(
         let templates = match (action, *name) {
             (_, "$resource") => continue,
             (_, "sql") => sql::templates_in(action, text),
-            // The other named keys come from the event if the rule does not select them.
+            // Only the key `username` must be selected by the rule. The keys `clientid` and `topic` can come from the event.
             ("data_to_kafka", "key") if text == "username" => vec!["${username}".to_owned()],
             _ => params.0.get(*name).map(texts_in).unwrap_or_default(),
         };
         let bodies = match (action, *name) {
-            // A document is parsed before it is filled in.
+            // A MongoDB document is parsed before values are inserted, so it needs no escaping.
             ("data_to_mongo", _) => Vec::new(),
             (_, "body" | "payload_tmpl") => vec![text],
             (_, "cmd") => text.split_ascii_whitespace().filter(|word| word.contains('"')).collect(),
             _ => Vec::new(),
         };
-        let missing = missing(&templates, selection, "is not selected by the statement");
-        let all = missing.into_iter().chain(bodies.into_iter().filter_map(unescaped));
+        let missing = missing_value_warnings(&templates, selection, "is not selected by the statement");
+        let all = missing.into_iter().chain(bodies.into_iter().filter_map(unescaped_value_warning));
         found.extend(all.map(|text| format!("{name}: {text}")));
     }
     found
 }
 
-pub(super) fn of_resource(fields: &[Field], config: &Params) -> Vec<String> {
+pub(super) fn check_resource_templates(fields: &[Field], config: &Params) -> Vec<String> {
     let mut found = Vec::new();
-    for field in fields.iter().filter(|field| matches!(field.kind, Kind::Text | Kind::LongText)) {
+    for field in fields.iter().filter(|field| matches!(field.kind, FieldKind::Text | FieldKind::LongText)) {
         let takes_node = matches!(field.name, "clientid" | "mountpoint");
         if Template::names_in(config.text(field.name)).any(|name| name != "node" || !takes_node) {
             found.push(format!("`{}` is no template, so its placeholder stays as it is", field.name));
@@ -51,14 +51,18 @@ pub(super) fn of_resource(fields: &[Field], config: &Params) -> Vec<String> {
     }
     for row in config.rows("topic_mapping") {
         let templates = ["mqtt_topic", "payload_tmpl"].map(|name| row.text(name).to_owned());
-        let missing = missing(&templates, &Selection::new(SOURCE_COLUMNS), "is no part of a Kafka record");
-        let all = missing.into_iter().chain(unescaped(row.text("payload_tmpl")));
+        let missing = missing_value_warnings(
+            &templates,
+            &Selection::new(SOURCE_COLUMNS),
+            "is no part of a Kafka record",
+        );
+        let all = missing.into_iter().chain(unescaped_value_warning(row.text("payload_tmpl")));
         found.extend(all.map(|text| format!("topic_mapping: {text}")));
     }
     found
 }
 
-/// Returns all texts of a value, with the keys of its objects. The parser of JSON limits the depth.
+/// Returns all strings in a JSON value, including object keys. The recursion is safe, as the JSON parser limits the depth.
 fn texts_in(value: &Value) -> Vec<String> {
     match value {
         Value::String(text) => vec![text.clone()],
@@ -68,17 +72,17 @@ fn texts_in(value: &Value) -> Vec<String> {
     }
 }
 
-fn missing(templates: &[String], selection: &Selection, cause: &str) -> Vec<String> {
+fn missing_value_warnings(templates: &[String], selection: &Selection, cause: &str) -> Vec<String> {
     let known: Vec<_> = selection.paths().collect();
     let warning = |name: &str| {
-        let shown = short(name);
+        let shown = shorten_name(name);
         if name.split('.').any(|key| key.contains('[') && key.ends_with(']')) {
             return Some(format!("`${{{shown}}}` has an index, which a placeholder cannot have"));
         }
         if selection.covers(name) {
             return None;
         }
-        let hint = nearest(&shown, &known).map(|other| format!("; did you mean `${{{other}}}`?"));
+        let hint = most_similar_name(&shown, &known).map(|other| format!("; did you mean `${{{other}}}`?"));
         Some(format!("`${{{shown}}}` {cause}, so it is always missing{}", hint.unwrap_or_default()))
     };
     templates
@@ -89,7 +93,7 @@ fn missing(templates: &[String], selection: &Selection, cause: &str) -> Vec<Stri
         .collect()
 }
 
-fn unescaped(body: &str) -> Option<String> {
-    let name = short(Template::unescaped_in_quotes(body)?);
+fn unescaped_value_warning(body: &str) -> Option<String> {
+    let name = shorten_name(Template::unescaped_in_quotes(body)?);
     Some(format!("`${{{name}}}` stands in quotes in a text that is not JSON, so its value is not escaped"))
 }

@@ -15,7 +15,7 @@ fn resource(type_name: &str, config: Value) -> Resource {
 fn action(select: &str, name: &str, given: Value) -> Vec<String> {
     let statement = Statement::compile(&format!("SELECT {select} FROM t")).unwrap();
     let actions = [Action { name: name.into(), params: params(given), ..Action::default() }];
-    of_actions(&statement, &actions, &[])
+    for_actions(&statement, &actions, &[])
         .iter()
         .map(|text| text.split_once(": ").unwrap().1.to_owned())
         .collect()
@@ -40,7 +40,7 @@ fn each_type_takes_its_defaults_and_names_a_typing_error() {
         check(catalog::fields_of(kind).copied().collect(), &|given| action("*", kind.name, given));
     }
     for kind in RESOURCE_TYPES {
-        check(kind.fields.to_vec(), &|given| of_resource(&resource(kind.name, given)));
+        check(kind.fields.to_vec(), &|given| for_resource(&resource(kind.name, given)));
     }
 }
 
@@ -52,9 +52,9 @@ fn each_template_of_each_action_is_compared_with_the_statement() {
                 _ if field.name == "sql" => {
                     json!("INSERT INTO t /* ${none} */ VALUES (${celsius}, ${record_id})")
                 }
-                Kind::Text | Kind::LongText | Kind::Suggested(_) => json!("${celsius}"),
-                Kind::Object => json!({"${celsius}": "1"}),
-                Kind::Rows(_) => json!([{"key": "k", "value": "${celsius}"}]),
+                FieldKind::Text | FieldKind::LongText | FieldKind::Suggested(_) => json!("${celsius}"),
+                FieldKind::Object => json!({"${celsius}": "1"}),
+                FieldKind::Rows(_) => json!([{"key": "k", "value": "${celsius}"}]),
                 _ => continue,
             };
             let given = json!({field.name: value});
@@ -110,7 +110,7 @@ fn parameters_of_actions_without_their_effect_are_named() {
 #[test]
 fn parameters_of_resources_without_their_effect_are_named() {
     let of_4_x = json!({"headers": [], "method": "PUT", "content_type": "text/plain", "auto_reconnect": true, "x": ""});
-    assert_eq!(of_resource(&resource("web_hook", of_4_x)), [""; 0]);
+    assert_eq!(for_resource(&resource("web_hook", of_4_x)), [""; 0]);
     for (name, given, expected) in [
         ("web_hook", json!({"ulr": "secret"}), "did you mean `url`?"),
         ("web_hook", json!({"heders": {}}), "did you mean `headers`?"),
@@ -133,7 +133,7 @@ fn parameters_of_resources_without_their_effect_are_named() {
             "no part of a Kafka record",
         ),
     ] {
-        let found = of_resource(&resource(name, given));
+        let found = for_resource(&resource(name, given));
         assert!(found.len() == 1 && found[0].contains(expected) && !found[0].contains("secret"), "{found:?}");
     }
 }
@@ -144,7 +144,7 @@ fn an_action_takes_from_its_resource_what_it_has_not_set() {
         json!({"method": "put", "path": 7, "headers": {"Token": "t", "X_Own": "r", "a b": ""}, "content_type": "a/b"}),
     );
     let own = params(json!({"payload_tmpl": "x", "path": "/own", "headers": {"x-own": "a"}}));
-    let (all, unused) = former::apply(&http::DATA_TO_WEBSERVER, &own, &config);
+    let (all, unused) = former::apply_legacy_params(&http::DATA_TO_WEBSERVER, &own, &config);
     assert_eq!([all.text("method"), all.text("path"), all.text("body")], ["PUT", "/own", "x"]);
     assert_eq!(all.0["headers"], json!({"x-own": "a", "Token": "t", "content-type": "a/b"}));
     assert_eq!(
@@ -153,7 +153,7 @@ fn an_action_takes_from_its_resource_what_it_has_not_set() {
     );
 
     let own = params(json!({"method": "POST", "headers": {"Content-Type": "application/json"}}));
-    let (all, unused) = former::apply(&http::DATA_TO_WEBSERVER, &own, &config);
+    let (all, unused) = former::apply_legacy_params(&http::DATA_TO_WEBSERVER, &own, &config);
     assert_eq!(all.text("method"), "POST");
     assert_eq!(all.0["headers"]["Content-Type"], "application/json");
     assert!(
@@ -161,8 +161,11 @@ fn an_action_takes_from_its_resource_what_it_has_not_set() {
     );
 
     let influx = catalog::action_type("data_to_influxdb").unwrap();
-    let (all, _) =
-        former::apply(influx, &params(json!({"insert_mode": "sync"})), &params(json!({"batch_size": "7"})));
+    let (all, _) = former::apply_legacy_params(
+        influx,
+        &params(json!({"insert_mode": "sync"})),
+        &params(json!({"batch_size": "7"})),
+    );
     assert_eq!([all.number("batch_size"), all.number("sync_timeout")], [7, 5_000]);
 }
 

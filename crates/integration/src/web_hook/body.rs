@@ -1,40 +1,42 @@
 //! The JSON bodies of the web hook, with the fields of EMQ X 4.4.
 
 use base64::Engine;
-use broker::{ClientIdentity, Event, Options, Protocol, SentAs, SessionChange};
+use broker::{ClientIdentity, Event, Options, Protocol, SentPublishFields, SessionChange};
 use config::PayloadEncoding;
 use mqtt::packet::{RetainHandling, SubscribeFilter};
 use mqtt::{Epoch, MessageRef, Property};
 use rules::Value;
 
 use super::hooks::{HOOKS, Hooks};
-use crate::events::{EventState, properties, proto_ver, publisher_id, without_group};
+use crate::events::{EventState, properties, proto_ver, publisher_id, strip_share_prefix};
 use crate::record_id::RecordId;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
 
-/// Turns events into bodies.
-pub(super) struct Bodies {
+/// Turns events into the JSON bodies of web hook requests.
+pub(super) struct BodyBuilder {
     pub hooks: Hooks,
     pub encoding: PayloadEncoding,
-    /// Each body has the field `record_id`.
+    /// Whether each body gets the field `record_id`.
     pub have_ids: bool,
 }
 
-impl Bodies {
-    /// Gives `post` each body of an event, with its hook. A SUBSCRIBE or UNSUBSCRIBE has one for each filter.
-    pub(super) fn of<'a>(
+impl BodyBuilder {
+    /// Calls `post` with the hook index and each body of an event. A SUBSCRIBE or UNSUBSCRIBE has one body for each filter.
+    pub(super) fn for_each_body<'a>(
         &self,
         event: &Event<'a>,
         now: Epoch,
         state: &'a EventState,
         mut post: impl FnMut(usize, Value<'a>),
     ) {
-        let Some(hook) = self.hooks.of(event) else { return };
-        let wants = |filter| self.hooks.wants(hook, without_group(filter));
+        let Some(hook) = self.hooks.index_for_event(event) else { return };
+        let wants = |filter| self.hooks.matches_topic(hook, strip_share_prefix(filter));
         let mut post = |mut fields: Fields<'a>| {
             fields.extend([("action", HOOKS[hook].0.into()), ("node", state.node().into())]);
-            if let Some(client) = event.about().0.filter(|_| !matches!(event, Event::Published { .. })) {
+            if let Some(client) =
+                event.client_and_message().0.filter(|_| !matches!(event, Event::Published { .. }))
+            {
                 fields.extend([
                     ("clientid", client.client_id.into()),
                     ("username", client.username.map_or(Value::Null, Value::from)),
@@ -53,44 +55,58 @@ impl Bodies {
                 {
                     let (no_local, retain_as_published) = (asked.no_local, asked.retain_as_published);
                     let options = Options { qos: asked.qos as u8, no_local, retain_as_published, identifier };
-                    post(subscription(filter, opts(options, asked.retain_handling)));
+                    post(subscription_fields(
+                        filter,
+                        subscription_option_fields(options, asked.retain_handling),
+                    ));
                 }
             }
             Event::Subscribed { filter, options, request, .. } if wants(filter) => {
-                let (mut opts, mut props) =
-                    (opts(options, request.retain_handling), properties::fields(request.properties.iter()));
+                let (mut opts, mut props) = (
+                    subscription_option_fields(options, request.retain_handling),
+                    properties::fields(request.properties.iter()),
+                );
                 props.retain(|(name, _)| *name != properties::USER_PAIRS);
                 opts.extend([("is_new", request.is_new.into()), ("sub_props", Value::object(props))]);
-                post(subscription(filter, opts));
+                post(subscription_fields(filter, opts));
             }
             Event::Unsubscribing { filters, .. } => {
                 filters
                     .iter()
                     .filter(|filter| wants(filter))
-                    .for_each(|filter| post(subscription(filter, Vec::new())));
+                    .for_each(|filter| post(subscription_fields(filter, Vec::new())));
             }
             Event::Unsubscribed { filter, .. } if wants(filter) => {
-                post(vec![("topic", without_group(filter).into())])
+                post(vec![("topic", strip_share_prefix(filter).into())])
             }
             Event::Published { message, .. }
             | Event::Delivered { message, .. }
             | Event::Acknowledged { message, .. } => {
-                if self.wants(hook, message) {
-                    post(self.of_message(event, message, state));
+                if self.wants_message(hook, message) {
+                    post(self.message_fields(event, message, state));
                 }
             }
-            _ => of_connection(event, now).into_iter().for_each(post),
+            _ => connection_fields(event, now).into_iter().for_each(post),
         }
     }
 
-    pub(super) fn wants(&self, hook: usize, message: &MessageRef<'_>) -> bool {
-        !message.topic.starts_with("$SYS/") && self.hooks.wants(hook, message.topic)
+    pub(super) fn wants_message(&self, hook: usize, message: &MessageRef<'_>) -> bool {
+        !message.topic.starts_with("$SYS/") && self.hooks.matches_topic(hook, message.topic)
     }
 
-    fn of_message<'a>(&self, event: &Event<'_>, message: &MessageRef<'a>, state: &EventState) -> Fields<'a> {
-        let SentAs { qos, retain, .. } = match *event {
+    fn message_fields<'a>(
+        &self,
+        event: &Event<'_>,
+        message: &MessageRef<'a>,
+        state: &EventState,
+    ) -> Fields<'a> {
+        let SentPublishFields { qos, retain, .. } = match *event {
             Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } => sent,
-            _ => SentAs { qos: message.qos as u8, retain: message.retain, ..SentAs::default() },
+            _ => SentPublishFields {
+                qos: message.qos as u8,
+                retain: message.retain,
+                ..SentPublishFields::default()
+            },
         };
         let username = state.publisher(event).and_then(|publisher| publisher.username);
         let payload = match self.encoding {
@@ -110,24 +126,24 @@ impl Bodies {
     }
 }
 
-fn of_connection<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
+fn connection_fields<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
     let mut fields = Fields::new();
     match *event {
         Event::Connecting { request } => {
-            fields.extend(login(request.client, request.keepalive, request.protocol))
+            fields.extend(connect_fields(request.client, request.keepalive, request.protocol))
         }
         Event::Connack { request, reason } => {
-            fields.extend(login(request.client, request.keepalive, request.protocol));
+            fields.extend(connect_fields(request.client, request.keepalive, request.protocol));
             fields.push(("conn_ack", reason.name().into()));
             fields.extend((!reason.is_error()).then(|| ("connected_at", now.0.into())));
         }
         Event::Connected { client, .. } => {
             let info = client.info();
-            fields.extend(login(client.identity(), info.keepalive, client.protocol()));
+            fields.extend(connect_fields(client.identity(), info.keepalive, client.protocol()));
             fields.push(("connected_at", info.connected_at.into()));
         }
         Event::Disconnected { client, cause, packet } => fields.extend([
-            ("reason", cause.word_with(packet).into()),
+            ("reason", cause.name_with_reason_code(packet).into()),
             ("connected_at", client.info().connected_at.into()),
             ("disconnected_at", now.0.into()),
         ]),
@@ -139,7 +155,7 @@ fn of_connection<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
     Some(fields)
 }
 
-fn login(client: ClientIdentity<'_>, keepalive: u16, protocol: Protocol) -> Fields<'_> {
+fn connect_fields(client: ClientIdentity<'_>, keepalive: u16, protocol: Protocol) -> Fields<'_> {
     vec![
         ("ipaddress", client.peer.ip().to_canonical().to_string().into()),
         ("keepalive", u64::from(keepalive).into()),
@@ -147,12 +163,12 @@ fn login(client: ClientIdentity<'_>, keepalive: u16, protocol: Protocol) -> Fiel
     ]
 }
 
-fn subscription<'a>(filter: &'a str, mut opts: Fields<'a>) -> Fields<'a> {
-    opts.extend(broker::routes::shared(filter).map(|(group, _)| ("share", group.into())));
-    vec![("topic", without_group(filter).into()), ("opts", Value::object(opts))]
+fn subscription_fields<'a>(filter: &'a str, mut opts: Fields<'a>) -> Fields<'a> {
+    opts.extend(broker::routes::split_shared_filter(filter).map(|(group, _)| ("share", group.into())));
+    vec![("topic", strip_share_prefix(filter).into()), ("opts", Value::object(opts))]
 }
 
-fn opts<'a>(options: Options, retain_handling: RetainHandling) -> Fields<'a> {
+fn subscription_option_fields<'a>(options: Options, retain_handling: RetainHandling) -> Fields<'a> {
     let mut numbers = vec![
         ("qos", options.qos.into()),
         ("nl", options.no_local.into()),
@@ -163,7 +179,8 @@ fn opts<'a>(options: Options, retain_handling: RetainHandling) -> Fields<'a> {
     numbers.into_iter().map(|(name, number)| (name, number.into())).collect()
 }
 
-/// The base 62 of 4.4 has digits of six bits, of which the highest three take two characters. The last digit is not filled up.
+/// Encodes in EMQ X 4.4's base 62: 6-bit digits, of which the three highest take two characters. The last digit is not
+/// padded.
 fn base62(bytes: &[u8]) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678";
     let mut text = String::new();
@@ -190,9 +207,9 @@ mod tests {
         let line =
             ("web.hook.rule.message.publish.1".to_owned(), r#"{"action":"on_message_publish"}"#.to_owned());
         let (bodies, mut all) =
-            (Bodies { have_ids: false, hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
+            (BodyBuilder { have_ids: false, hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
         let message = MessageRef { topic, payload, ..message("p", 1) };
-        bodies.of(&published(None, &message), Epoch(1), &EventState::new("n"), |_, body| {
+        bodies.for_each_body(&published(None, &message), Epoch(1), &EventState::new("n"), |_, body| {
             let mut json = Vec::new();
             body.write_json(&mut json);
             all.push(serde_json::from_slice::<serde_json::Value>(&json).unwrap()["payload"].take());

@@ -3,7 +3,7 @@
 use broker::{Event, EventKind, SessionChange};
 use serde::Deserialize;
 
-/// The `action` of each body, and the kind of its event. A hook is known by its position here.
+/// The `action` field of each posted body, with its event kind. A hook is identified by its index in this array.
 pub(super) const HOOKS: [(&str, EventKind); 12] = [
     ("client_connect", EventKind::Connecting),
     ("client_connack", EventKind::Connack),
@@ -19,37 +19,37 @@ pub(super) const HOOKS: [(&str, EventKind); 12] = [
     ("message_acked", EventKind::Acknowledged),
 ];
 
-/// For each hook, the topic filter of each of its lines. `None` is a line for all topics.
+/// For each hook, the topic filter of each of its `web.hook.rule.*` lines. `None` stands for all topics.
 #[derive(Debug, Default)]
 pub(super) struct Hooks([Vec<Option<String>>; HOOKS.len()]);
 
 #[derive(Deserialize)]
-struct Line {
+struct HookRuleLine {
     action: String,
     topic: Option<String>,
     #[serde(flatten)]
     others: serde_json::Map<String, serde_json::Value>,
 }
 
-impl Line {
-    /// With a mistyped `topic` the line posts the messages of all topics. EMQ X 4.4 accepts that too.
+impl HookRuleLine {
+    /// Warns of unknown fields: with a mistyped `topic` the rule posts all topics. EMQ X 4.4 accepts such a rule too.
     fn warnings(&self) -> impl Iterator<Item = String> {
-        self.others.keys().map(|name| crate::warnings::unknown(name, &["action", "topic"]))
+        self.others.keys().map(|name| crate::warnings::unknown_name_warning(name, &["action", "topic"]))
     }
 }
 
 impl Hooks {
-    /// Reads the keys of the rules with their JSON texts.
+    /// Parses the `web.hook.rule.*` settings, given as pairs of a key and its JSON text.
     pub(super) fn parse(lines: &[(String, String)]) -> Result<Hooks, String> {
         let mut hooks = Hooks::default();
         for (key, text) in lines {
             let action = key.split('.').skip(3).take(2).collect::<Vec<_>>().join("_");
-            let hook = position(&action).ok_or_else(|| format!("{key} names no event"))?;
+            let hook = hook_index(&action).ok_or_else(|| format!("{key} names no event"))?;
             let invalid =
                 |why: &str| format!(r#"{key} must be JSON such as {{"action": "on_{action}"}}: {why}"#);
-            let line: Line = serde_json::from_str(text).map_err(|why| invalid(&why.to_string()))?;
-            // 4.4 starts with the action of another event too.
-            if line.action.strip_prefix("on_").and_then(position).is_none() {
+            let line: HookRuleLine = serde_json::from_str(text).map_err(|why| invalid(&why.to_string()))?;
+            // The action may belong to another event than the key: EMQ X 4.4 accepts that too.
+            if line.action.strip_prefix("on_").and_then(hook_index).is_none() {
                 return Err(invalid("its action is unknown"));
             }
             if line.topic.as_deref().is_some_and(|filter| !mqtt::topic::valid_subscription(filter)) {
@@ -63,8 +63,8 @@ impl Hooks {
         Ok(hooks)
     }
 
-    /// The kinds that have a line, each with the filters of its lines.
-    pub(super) fn chosen(&self) -> impl Iterator<Item = (EventKind, &[Option<String>])> {
+    /// The event kinds that have at least one rule, each with the topic filters of its rules.
+    pub(super) fn configured_kinds(&self) -> impl Iterator<Item = (EventKind, &[Option<String>])> {
         HOOKS
             .iter()
             .zip(&self.0)
@@ -72,23 +72,23 @@ impl Hooks {
             .map(|((_, kind), lines)| (*kind, &lines[..]))
     }
 
-    /// The hook of an event, if it has a line.
-    pub(super) fn of(&self, event: &Event<'_>) -> Option<usize> {
+    /// Returns the index of the hook for an event, if a rule is configured for that hook.
+    pub(super) fn index_for_event(&self, event: &Event<'_>) -> Option<usize> {
         if matches!(event, Event::Session { change, .. } if !matches!(change, SessionChange::Terminated(_))) {
             return None;
         }
         HOOKS.iter().position(|(_, kind)| *kind == event.kind()).filter(|hook| !self.0[*hook].is_empty())
     }
 
-    /// True if a line of the hook wants a topic. The filter of a subscription counts as a topic.
-    pub(super) fn wants(&self, hook: usize, topic: &str) -> bool {
+    /// True if a rule of the hook matches a topic. The filter of a subscription counts as a topic.
+    pub(super) fn matches_topic(&self, hook: usize, topic: &str) -> bool {
         self.0[hook]
             .iter()
             .any(|filter| filter.as_deref().is_none_or(|filter| mqtt::topic::matches(filter, topic)))
     }
 }
 
-fn position(action: &str) -> Option<usize> {
+fn hook_index(action: &str) -> Option<usize> {
     HOOKS.iter().position(|(name, _)| *name == action)
 }
 
@@ -108,19 +108,19 @@ mod tests {
             r#"{"action":"on_client_subscribe","topic":"b/#"}"#,
         ])
         .unwrap();
-        let hook = position("client_subscribe").unwrap();
+        let hook = hook_index("client_subscribe").unwrap();
         assert_eq!(
-            ["a/1", "a/#", "b", "a/1/2", "#"].map(|topic| hooks.wants(hook, topic)),
+            ["a/1", "a/#", "b", "a/1/2", "#"].map(|topic| hooks.matches_topic(hook, topic)),
             [true, true, true, false, false]
         );
-        assert_eq!(hooks.chosen().count(), 1);
+        assert_eq!(hooks.configured_kinds().count(), 1);
     }
 
     #[test]
     fn an_unknown_field_is_accepted_with_a_warning() {
         let text = r#"{"action":"on_client_subscribe","topci":"a"}"#;
-        assert_eq!(parse(&[text]).unwrap().chosen().count(), 1);
-        let warnings: Vec<_> = serde_json::from_str::<Line>(text).unwrap().warnings().collect();
+        assert_eq!(parse(&[text]).unwrap().configured_kinds().count(), 1);
+        let warnings: Vec<_> = serde_json::from_str::<HookRuleLine>(text).unwrap().warnings().collect();
         assert_eq!(warnings, ["`topci` is unknown, and has no effect; did you mean `topic`?"]);
     }
 

@@ -4,27 +4,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::replicated::Records;
-use broker::{DropReason, Event, EventKind, Scope, Selector};
+use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
-use node::{BlockageOf, Observer};
+use node::{BackpressureOf, Observer};
 
-use super::body::Bodies;
+use super::body::BodyBuilder;
 use super::hooks::HOOKS;
 use crate::delivery::{Queue, Record, order_key};
 use crate::events::EventState;
 use crate::not_utf8;
 
-/// Bytes of bodies after which a batch leaves before the end of its turn, so that the limit of the buffer applies to them.
+/// A batch above this many bytes is queued before the end of the shard's turn, so that the buffer's size limit applies.
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// The events of each hook.
+/// The number of events for each hook.
 pub(super) type Counts = [AtomicU64; HOOKS.len()];
 
-/// Hands the bodies of a turn to the queue.
+/// The observer that renders events as request bodies, and queues them once in each turn of the shard's loop.
 #[derive(Clone)]
-pub(super) struct Poster {
-    bodies: Arc<Bodies>,
-    /// Some hook needs the publishers of deliveries.
+pub(super) struct WebHookObserver {
+    bodies: Arc<BodyBuilder>,
+    /// True if a hook reports deliveries or acknowledgements, and so needs to know the publisher of each message.
     notes_publishers: bool,
     state: EventState,
     counts: Arc<Counts>,
@@ -35,10 +35,15 @@ pub(super) struct Poster {
     json: Vec<u8>,
 }
 
-impl Poster {
-    pub(super) fn new(node: &str, bodies: Arc<Bodies>, queue: Queue, counts: Arc<Counts>) -> Poster {
-        let (notes_publishers, state) = (has_deliveries(&bodies), EventState::new(node));
-        Poster {
+impl WebHookObserver {
+    pub(super) fn new(
+        node: &str,
+        bodies: Arc<BodyBuilder>,
+        queue: Queue,
+        counts: Arc<Counts>,
+    ) -> WebHookObserver {
+        let (notes_publishers, state) = (has_delivery_hooks(&bodies), EventState::new(node));
+        WebHookObserver {
             bodies,
             notes_publishers,
             state,
@@ -51,35 +56,41 @@ impl Poster {
         }
     }
 
-    pub(super) fn configure(&mut self, bodies: Arc<Bodies>, queue: Queue) {
+    pub(super) fn configure(&mut self, bodies: Arc<BodyBuilder>, queue: Queue) {
         self.queue = queue;
-        (self.notes_publishers, self.bodies) = (has_deliveries(&bodies), bodies);
+        (self.notes_publishers, self.bodies) = (has_delivery_hooks(&bodies), bodies);
     }
 }
 
-impl Observer for Poster {
+impl Observer for WebHookObserver {
     fn selector(&self) -> Selector {
-        self.bodies.hooks.chosen().fold(Selector::new(&[], Scope::All), |selector, (kind, filters)| {
-            if kind != EventKind::Published && !is_delivery(kind) {
-                return selector.and(&[kind], Scope::All);
-            }
-            let filters: Option<Vec<String>> = filters.iter().cloned().collect();
-            selector.and(&[kind, EventKind::Published], filters.map_or(Scope::All, Scope::Topics))
-        })
+        self.bodies.hooks.configured_kinds().fold(
+            Selector::new(&[], SelectorScope::All),
+            |selector, (kind, filters)| {
+                if kind != EventKind::Published && !is_delivery(kind) {
+                    return selector.and(&[kind], SelectorScope::All);
+                }
+                let filters: Option<Vec<String>> = filters.iter().cloned().collect();
+                selector.and(
+                    &[kind, EventKind::Published],
+                    filters.map_or(SelectorScope::All, SelectorScope::Topics),
+                )
+            },
+        )
     }
 
-    fn event(&mut self, event: &Event<'_>, now: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         if self.notes_publishers {
-            self.state.note(event);
+            self.state.record_publisher(event);
         }
         self.replicated.trigger = event.into();
-        self.bodies.of(event, now, &self.state, |hook, body| {
+        self.bodies.for_each_body(event, now, &self.state, |hook, body| {
             self.counts[hook].fetch_add(1, Ordering::Relaxed);
             body.write_json(&mut self.json);
             if not_utf8::was_replaced(&body, &self.json) {
                 self.queue.count_not_utf8();
             }
-            let record = Record::new(key_of(event), now, &self.json);
+            let record = Record::new(event_order_key(event), now, &self.json);
             self.batch.extend(self.queue.replicate(record, &mut self.replicated));
             self.batch_bytes += self.json.len();
             self.json.clear();
@@ -91,15 +102,17 @@ impl Observer for Poster {
     }
 
     fn has_buffers(&self) -> bool {
-        self.queue.buffer().is_some()
+        self.queue.replicated_buffer().is_some()
     }
 
-    fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        let is_posted = self.bodies.wants(self.bodies.hooks.of(event)?, event.about().1?);
-        self.queue.blockage(key_of(event), of).filter(|_| is_posted)
+    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+        let is_posted = self
+            .bodies
+            .wants_message(self.bodies.hooks.index_for_event(event)?, event.client_and_message().1?);
+        self.queue.backpressure(event_order_key(event), of).filter(|_| is_posted)
     }
 
-    fn records(&mut self) -> Option<&mut Records> {
+    fn pending_records(&mut self) -> Option<&mut Records> {
         Some(&mut self.replicated)
     }
 
@@ -109,22 +122,22 @@ impl Observer for Poster {
     }
 }
 
-/// An unload may come in the middle of a turn.
-impl Drop for Poster {
+/// Flushes the batch, because the plugin may be unloaded in the middle of a shard's turn.
+impl Drop for WebHookObserver {
     fn drop(&mut self) {
         self.end_turn();
     }
 }
 
-fn key_of(event: &Event<'_>) -> u64 {
-    let (client, message) = event.about();
+fn event_order_key(event: &Event<'_>) -> u64 {
+    let (client, message) = event.client_and_message();
     let id =
         client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
     order_key(id.unwrap_or_default())
 }
 
-fn has_deliveries(bodies: &Bodies) -> bool {
-    bodies.hooks.chosen().any(|(kind, _)| is_delivery(kind))
+fn has_delivery_hooks(bodies: &BodyBuilder) -> bool {
+    bodies.hooks.configured_kinds().any(|(kind, _)| is_delivery(kind))
 }
 
 fn is_delivery(kind: EventKind) -> bool {

@@ -1,14 +1,14 @@
-//! The sink of the web hook. A record is only a body, so waiting events get a corrected token, and no header is ever on disk.
+//! The web hook's sink. A record holds only the body: queued events get a corrected token, and headers never reach the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sinks::http::{Completing, Head, HttpOptions, HttpSink};
+use crate::sinks::http::{HttpOptions, HttpSink, RequestCompletingSink, RequestHead};
 
-/// Time for a connection, as in 4.4.
+/// Timeout for opening a connection, as in EMQ X 4.4.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-pub(super) fn open(settings: &config::WebHook) -> Result<Completing, String> {
+pub(super) fn open(settings: &config::WebHook) -> Result<RequestCompletingSink, String> {
     if settings.request_timeout.is_zero() {
         return Err("web.hook.request_timeout must be longer than 0".into());
     }
@@ -23,9 +23,9 @@ pub(super) fn open(settings: &config::WebHook) -> Result<Completing, String> {
         request_timeout: settings.request_timeout,
         is_pipelining: settings.pipelining,
     };
-    Ok(Completing {
-        head: Head::new("POST", headers).map_err(|why| format!("web.hook.headers: {why}"))?,
-        complete: Head::encode,
+    Ok(RequestCompletingSink {
+        head: RequestHead::new("POST", headers).map_err(|why| format!("web.hook.headers: {why}"))?,
+        complete: RequestHead::encode,
         http: Arc::new(
             HttpSink::new(&options).map_err(|why| format!("web.hook.url or web.hook.ssl: {why}"))?,
         ),

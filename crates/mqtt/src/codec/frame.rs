@@ -26,7 +26,7 @@ pub struct FrameError(pub Reason);
 /// packet larger than `bytes_max` is refused as soon as its length is known, before its body is buffered.
 #[inline]
 pub fn frame(bytes: &[u8], bytes_max: usize) -> Result<Option<Frame<'_>>, FrameError> {
-    frame_of(Version::V5, bytes, bytes_max)
+    frame_for_version(Version::V5, bytes, bytes_max)
 }
 
 /// Reads the first packet of `bytes` by the rules of `version`.
@@ -34,7 +34,11 @@ pub fn frame(bytes: &[u8], bytes_max: usize) -> Result<Option<Frame<'_>>, FrameE
 /// The version of a CONNECT is not known before its body is decoded. So read it by the rules of 3.1, which are the
 /// loosest, and check it again by the rules of its own version.
 #[inline]
-pub fn frame_of(version: Version, bytes: &[u8], bytes_max: usize) -> Result<Option<Frame<'_>>, FrameError> {
+pub fn frame_for_version(
+    version: Version,
+    bytes: &[u8],
+    bytes_max: usize,
+) -> Result<Option<Frame<'_>>, FrameError> {
     let Some(&first) = bytes.first() else { return Ok(None) };
     let (kind, flags) = (first >> 4, first & 0x0F);
     let is_valid = flags_are_valid(kind, flags) || (version == Version::V31 && flags_are_unused(kind));
@@ -101,7 +105,7 @@ mod tests {
     const MALFORMED: Result<Option<Frame<'_>>, FrameError> = Err(FrameError(Reason::MalformedPacket));
 
     fn length(version: Version, bytes: &[u8]) -> Result<Option<usize>, FrameError> {
-        frame_of(version, bytes, 1 << 20).map(|frame| frame.map(|frame| frame.length))
+        frame_for_version(version, bytes, 1 << 20).map(|frame| frame.map(|frame| frame.length))
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub mod property;
 mod read;
 mod write;
 
-pub use frame::{Frame, FrameError, PACKET_BYTES_MAX, announced_bytes, frame, frame_of};
+pub use frame::{Frame, FrameError, PACKET_BYTES_MAX, announced_bytes, frame, frame_for_version};
 pub use property::{Properties, Property};
 pub use read::{Reader, utf8};
 pub use write::{Writer, varint_len};

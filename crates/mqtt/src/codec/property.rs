@@ -245,7 +245,7 @@ impl<'a> Properties<'a> {
     }
 
     /// Iterates over the properties in order, each with its encoding.
-    pub(crate) fn spans(&self) -> impl Iterator<Item = (Property<'a>, &'a [u8])> + use<'a> {
+    pub(crate) fn iter_with_bytes(&self) -> impl Iterator<Item = (Property<'a>, &'a [u8])> + use<'a> {
         let mut list = Reader::new(self.raw);
         std::iter::from_fn(move || {
             let before = list.rest();

@@ -89,20 +89,20 @@ impl<'a> Reader<'a> {
 
     /// Reads a string: valid UTF-8 without U+0000 [MQTT-1.5.4-1] [MQTT-1.5.4-2].
     pub fn string(&mut self) -> Result<&'a str, Reason> {
-        let text = self.text()?;
+        let text = self.utf8_string()?;
         if contains_any(text.as_bytes(), [0]) { Err(Reason::MalformedPacket) } else { Ok(text) }
     }
 
     /// Reads a string without wildcards [MQTT-3.3.2-2]. One pass searches for wildcards and for U+0000.
     pub fn topic_name(&mut self) -> Result<&'a str, Reason> {
-        let text = self.text()?;
+        let text = self.utf8_string()?;
         if !contains_any(text.as_bytes(), [b'+', b'#', 0]) {
             return Ok(text);
         }
         Err(if text.contains('\0') { Reason::MalformedPacket } else { Reason::TopicNameInvalid })
     }
 
-    fn text(&mut self) -> Result<&'a str, Reason> {
+    fn utf8_string(&mut self) -> Result<&'a str, Reason> {
         utf8(self.binary()?).ok_or(Reason::MalformedPacket)
     }
 

@@ -37,9 +37,9 @@ impl<'a> Ack<'a> {
 
     /// Decodes a plain acknowledgement at the start of `bytes`. Returns `None` if there is another packet.
     #[inline]
-    pub fn plain(bytes: &[u8]) -> Option<Ack<'static>> {
+    pub fn decode_plain(bytes: &[u8]) -> Option<Ack<'static>> {
         let [first, 2, id @ ..] = *bytes.first_chunk::<4>()? else { return None };
-        let kind = AckKind::of(first >> 4).filter(|kind| kind.first_byte() == first)?;
+        let kind = AckKind::from_packet_type(first >> 4).filter(|kind| kind.first_byte() == first)?;
         let packet_id = u16::from_be_bytes(id);
         (packet_id != 0).then(|| Ack::new(kind, packet_id, Reason::Success))
     }
@@ -58,9 +58,9 @@ impl<'a> Ack<'a> {
             return Ok(ack);
         }
         if version.is_v5() {
-            ack.reason = Reason::read(reader.u8()?, kind.on())?;
+            ack.reason = Reason::read(reader.u8()?, kind.packet_flag())?;
             if !reader.is_empty() {
-                ack.properties = Properties::read(&mut reader, kind.on())?;
+                ack.properties = Properties::read(&mut reader, kind.packet_flag())?;
             }
         }
         if reader.is_empty() { Ok(ack) } else { Err(Reason::MalformedPacket) }
@@ -75,10 +75,10 @@ impl<'a> Ack<'a> {
             out.extend_from_slice(&[self.kind.first_byte(), 2, high, low]);
             return;
         }
-        self.encode_reasoned(out);
+        self.encode_with_reason(out);
     }
 
-    fn encode_reasoned(&self, out: &mut Vec<u8>) {
+    fn encode_with_reason(&self, out: &mut Vec<u8>) {
         put_packet(self.kind.first_byte(), out, |out| {
             out.put_u16(self.packet_id);
             out.put_u8(self.reason.code());
@@ -91,7 +91,7 @@ impl<'a> Ack<'a> {
 
 impl AckKind {
     /// Returns the kind for a packet type, or `None` if it is not an acknowledgement.
-    pub(super) fn of(packet: u8) -> Option<AckKind> {
+    pub(super) fn from_packet_type(packet: u8) -> Option<AckKind> {
         match packet {
             kind::PUBACK => Some(AckKind::Puback),
             kind::PUBREC => Some(AckKind::Pubrec),
@@ -110,8 +110,8 @@ impl AckKind {
         }
     }
 
-    /// Returns the flag of this packet in [`on`].
-    pub(crate) fn on(self) -> u16 {
+    /// Returns the bit flag of this packet type in the module [`on`].
+    pub(crate) fn packet_flag(self) -> u16 {
         match self {
             AckKind::Puback => on::PUBACK,
             AckKind::Pubrec => on::PUBREC,

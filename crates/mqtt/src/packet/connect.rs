@@ -17,13 +17,13 @@ pub struct Connect<'a> {
     pub keep_alive: u16,
     /// Empty if the server should assign a client id.
     pub client_id: &'a str,
-    /// Part of the login.
+    /// User name for authentication.
     pub username: Option<&'a str>,
     /// Only 5.0 allows a password without a user name.
     pub password: Option<&'a [u8]>,
     /// Published when the connection ends otherwise than by DISCONNECT.
     pub will: Option<Will<'a>>,
-    /// Limits and requests of the client.
+    /// Properties with the client's limits and requests, such as Receive Maximum.
     pub properties: Properties<'a>,
     /// True if the client is a bridge of Mosquitto or EMQ X, which sets the top bit of the protocol level. In 3.x the
     /// server does not send a bridge the messages that it has published itself.
@@ -33,9 +33,9 @@ pub struct Connect<'a> {
 /// A message that the server publishes when the connection ends without a normal DISCONNECT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Will<'a> {
-    /// Not validated yet.
+    /// Topic of the will. Decoding does not validate the topic.
     pub topic: &'a str,
-    /// At most 65,535 bytes.
+    /// Payload of the will, at most 65,535 bytes.
     pub payload: &'a [u8],
     /// QoS of the published message.
     pub qos: QoS,
@@ -45,7 +45,7 @@ pub struct Will<'a> {
     pub properties: Properties<'a>,
 }
 
-/// The reason for which a CONNECT is invalid, and the version for the response.
+/// Error for an invalid CONNECT: the reason code, and the protocol version in which to respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectError {
     /// Reason code for the CONNACK.
@@ -67,7 +67,7 @@ impl<'a> Connect<'a> {
             (b"MQIsdp", 3) => Version::V31,
             (b"MQTT", 4) => Version::V311,
             (b"MQTT", 5) => Version::V5,
-            // Answer in the format of 3.1.1 [MQTT-3.1.2-2]. It is the shortest, so every client can read it.
+            // Answer in the format of 3.1.1 [MQTT-3.1.2-2]. That format is the shortest, so every client can read it.
             (b"MQTT", _) => {
                 return Err(ConnectError {
                     reason: Reason::UnsupportedProtocolVersion,
@@ -82,7 +82,7 @@ impl<'a> Connect<'a> {
             }
             _ => return Err(unknown(Reason::UnsupportedProtocolVersion)),
         };
-        Connect::decode_rest(version, bridge, &mut reader)
+        Connect::decode_after_version(version, bridge, &mut reader)
             .map_err(|reason| ConnectError { reason, version: Some(version) })
     }
 
@@ -100,7 +100,11 @@ impl<'a> Connect<'a> {
         reader.string().ok()
     }
 
-    fn decode_rest(version: Version, bridge: bool, reader: &mut Reader<'a>) -> Result<Connect<'a>, Reason> {
+    fn decode_after_version(
+        version: Version,
+        bridge: bool,
+        reader: &mut Reader<'a>,
+    ) -> Result<Connect<'a>, Reason> {
         let flags = reader.u8()?;
         // The reserved flag must be 0 [MQTT-3.1.2-3]. 3.1 has no such rule.
         if flags & 1 != 0 && version != Version::V31 {
@@ -122,7 +126,7 @@ impl<'a> Connect<'a> {
         let keep_alive = reader.u16()?;
         let properties =
             if version.is_v5() { Properties::read(reader, on::CONNECT)? } else { Properties::NONE };
-        check_auth(&properties)?;
+        check_auth_properties(&properties)?;
         let client_id = reader.string()?;
         let will = if has_will {
             let properties =
@@ -134,8 +138,8 @@ impl<'a> Connect<'a> {
         } else {
             None
         };
-        // In 3.1 a client may set these flags and still omit the fields. The length of the packet decides (§3.1 of
-        // 3.1).
+        // In MQTT 3.1 a client may set the user name and password flags and still omit the fields. The packet length decides
+        // whether they are present (§3.1 of 3.1).
         let is_present = |flag, rest: &Reader<'_>| flag && !(version == Version::V31 && rest.is_empty());
         let username = if is_present(has_username, reader) { Some(reader.string()?) } else { None };
         let password = if is_present(has_password, reader) { Some(reader.binary()?) } else { None };
@@ -240,9 +244,9 @@ impl OwnedConnect {
         }
     }
 
-    /// Borrows the fields. Nothing is decoded.
+    /// Returns a [`Connect`] that borrows the stored fields, without decoding them again.
     #[inline]
-    pub fn view(&self) -> Connect<'_> {
+    pub fn as_connect(&self) -> Connect<'_> {
         let OwnedConnect { version, clean_start, keep_alive, bridge, .. } = *self;
         let will = self.will.as_ref().map(|OwnedWill { topic, payload, qos, retain, properties }| {
             let properties = Properties::trusted(properties);
@@ -261,7 +265,7 @@ pub(super) fn check_response_topic(properties: &Properties<'_>) -> Result<(), Re
 }
 
 /// Refuses authentication data without an authentication method (§3.1.2.11.10).
-fn check_auth(properties: &Properties<'_>) -> Result<(), Reason> {
+fn check_auth_properties(properties: &Properties<'_>) -> Result<(), Reason> {
     let has = |id| properties.iter().any(|p| p.id() == id);
     if has(22) && !has(21) { Err(Reason::ProtocolError) } else { Ok(()) }
 }

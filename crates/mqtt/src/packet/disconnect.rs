@@ -9,7 +9,7 @@ use crate::{Reason, Version};
 /// The last packet of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disconnect<'a> {
-    /// Always success in 3.x.
+    /// Reason code. Always success in MQTT 3.x.
     pub reason: Reason,
     /// Reason string, user properties, server reference, or a new session expiry from the client.
     pub properties: Properties<'a>,

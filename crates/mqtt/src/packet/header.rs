@@ -36,7 +36,7 @@ pub mod kind {
     pub const AUTH: u8 = 15;
 }
 
-/// Appends a packet with the first byte `first`. `write` appends the body, whose length is not known before.
+/// Appends a packet that starts with the byte `first`. `write` appends the body, whose length is not known in advance.
 pub(crate) fn put_packet(first: u8, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.push(first);

@@ -68,14 +68,14 @@ impl<'a> Packet<'a> {
         if frame.kind == kind::PUBLISH {
             return Publish::decode(version, frame.flags, frame.body).map(Packet::Publish);
         }
-        match AckKind::of(frame.kind) {
+        match AckKind::from_packet_type(frame.kind) {
             Some(kind) => Ack::decode(kind, version, frame.body).map(Packet::Ack),
-            None => Packet::decode_other(version, frame),
+            None => Packet::decode_less_frequent(version, frame),
         }
     }
 
     /// Decodes the less frequent packets. Kept apart so that the code for PUBLISH and its acknowledgements stays small.
-    fn decode_other(version: Version, frame: &Frame<'a>) -> Result<Packet<'a>, Reason> {
+    fn decode_less_frequent(version: Version, frame: &Frame<'a>) -> Result<Packet<'a>, Reason> {
         let body = frame.body;
         Ok(match frame.kind {
             kind::CONNECT => Packet::Connect(Connect::decode(body).map_err(|e| e.reason)?),

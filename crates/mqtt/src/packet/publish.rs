@@ -15,13 +15,13 @@ pub struct Publish<'a> {
     pub qos: QoS,
     /// From a client: the server should retain the message. From the server: the message was retained.
     pub retain: bool,
-    /// May be empty only if there is a topic alias.
+    /// Topic name. May be empty only if there is a topic alias.
     pub topic: &'a str,
     /// Packet identifier; 0 with QoS 0.
     pub packet_id: u16,
-    /// Always empty in 3.x.
+    /// MQTT 5.0 properties. Always empty in 3.x.
     pub properties: Properties<'a>,
-    /// Any bytes.
+    /// Application payload, which may contain any bytes.
     pub payload: &'a [u8],
 }
 
@@ -38,7 +38,7 @@ impl<'a> Publish<'a> {
             dup = false;
         }
         let mut reader = Reader::new(body);
-        // An empty name is valid with a topic alias. The session checks that.
+        // An empty topic name is valid only with a topic alias. The session checks this rule later.
         let topic = reader.topic_name()?;
         let packet_id = if qos == QoS::AtMostOnce { 0 } else { reader.packet_id()? };
         let properties = if version.is_v5() {
@@ -98,7 +98,7 @@ pub struct ForwardedPublish<'a> {
     pub alias: Option<Alias>,
 }
 
-/// A number in place of a topic. It is valid for one connection and one direction.
+/// A topic alias: a number that replaces a topic, valid for one connection and one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alias {
     /// Number on the wire; not 0.
@@ -109,7 +109,7 @@ pub struct Alias {
 
 impl ForwardedPublish<'_> {
     /// Returns the size of the packet in bytes, including the payload.
-    pub fn bytes(&self, version: Version) -> usize {
+    pub fn encoded_len(&self, version: Version) -> usize {
         let body = self.body_bytes(version);
         1 + varint_len(body) + body
     }
@@ -141,7 +141,7 @@ impl ForwardedPublish<'_> {
 
     fn encode_properties(&self, out: &mut Vec<u8>) {
         out.put_varint(self.properties_bytes());
-        // The order has no meaning. It is the same as in other brokers: properties of the publisher come first.
+        // MQTT does not prescribe an order of properties. As in other brokers, the publisher's properties come first.
         out.extend_from_slice(self.message.properties.raw());
         if let Some(seconds) = self.expiry {
             Property::MessageExpiry(seconds).write(out);

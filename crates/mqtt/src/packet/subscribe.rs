@@ -18,10 +18,10 @@ pub struct Subscribe<'a> {
     options: u8,
 }
 
-/// One topic filter of a SUBSCRIBE. It is not validated yet.
+/// One topic filter of a SUBSCRIBE with its options. The filter is not validated yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubscribeFilter<'a> {
-    /// Text from the client, including a prefix such as `$share/…`.
+    /// Topic filter as the client sent it, including a prefix such as `$share/…`.
     pub filter: &'a str,
     /// Subscription options.
     pub options: SubscriptionOptions,
@@ -43,12 +43,12 @@ pub struct SubscriptionOptions {
 /// Condition for sending retained messages after a SUBSCRIBE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetainHandling {
-    /// Send them after each SUBSCRIBE.
+    /// Send retained messages after each SUBSCRIBE.
     #[default]
     Always,
-    /// Send them only if the subscription did not exist before.
+    /// Send retained messages only if the subscription did not exist before.
     IfNew,
-    /// Never send them.
+    /// Never send retained messages.
     Never,
 }
 
@@ -118,13 +118,13 @@ impl<'a> Subscribe<'a> {
         })
     }
 
-    /// Returns the subscription identifier, which deliveries repeat.
+    /// Returns the subscription identifier, which the server includes in matching deliveries.
     pub fn subscription_id(&self) -> Option<u32> {
         self.properties.find(|p| if let Property::SubscriptionId(id) = p { Some(id) } else { None })
     }
 
     /// Appends a SUBSCRIBE with these filters.
-    pub fn encode_for(
+    pub fn encode_with_filters(
         version: Version,
         packet_id: u16,
         properties: Properties<'_>,

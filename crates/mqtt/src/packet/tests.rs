@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::codec::Writer;
-use crate::codec::{PACKET_BYTES_MAX, Properties, Property, frame, frame_of};
+use crate::codec::{PACKET_BYTES_MAX, Properties, Property, frame, frame_for_version};
 use crate::{Epoch, MessageRef, QoS};
 
 mod invalid;
@@ -30,7 +30,7 @@ fn bytes_of(version: Version, packet: &Packet<'_>) -> Vec<u8> {
 }
 
 fn decode(version: Version, bytes: &[u8]) -> Result<Packet<'_>, Reason> {
-    let whole = frame_of(version, bytes, usize::MAX).map_err(|e| e.0)?.expect("the packet is whole");
+    let whole = frame_for_version(version, bytes, usize::MAX).map_err(|e| e.0)?.expect("the packet is whole");
     assert_eq!(whole.length, bytes.len());
     Packet::decode(version, &whole)
 }
@@ -235,8 +235,8 @@ fn subscribes(version: Version) -> [Vec<u8>; 2] {
     ];
     let (mut subscribe, mut unsubscribe) = (Vec::new(), Vec::new());
     let properties = in_v5(version, &[Property::SubscriptionId(128), USER]);
-    Subscribe::encode_for(version, 77, properties, &filters, &mut subscribe);
-    Unsubscribe::encode_for(version, 78, &["a/+/#", "b"], &mut unsubscribe);
+    Subscribe::encode_with_filters(version, 77, properties, &filters, &mut subscribe);
+    Unsubscribe::encode_with_filters(version, 78, &["a/+/#", "b"], &mut unsubscribe);
     [subscribe, unsubscribe]
 }
 
@@ -309,7 +309,7 @@ fn packets_with_wrong_flags_are_refused() {
             for flags in 0..16u8 {
                 let mut changed = bytes.clone();
                 changed[0] = kind << 4 | flags;
-                let is_valid = match frame_of(version, &changed, usize::MAX) {
+                let is_valid = match frame_for_version(version, &changed, usize::MAX) {
                     Ok(Some(whole)) => Packet::decode(version, &whole).is_ok(),
                     Ok(None) => panic!("flags do not change the length"),
                     Err(error) => {
@@ -338,7 +338,7 @@ fn packets_with_wrong_flags_are_refused() {
 #[test]
 fn changed_packets_are_valid_or_refused_and_never_panic() {
     let judge = |version: Version, bytes: &[u8]| {
-        let Ok(Some(whole)) = frame_of(version, bytes, PACKET_BYTES_MAX as usize) else { return };
+        let Ok(Some(whole)) = frame_for_version(version, bytes, PACKET_BYTES_MAX as usize) else { return };
         let Ok(packet) = Packet::decode(version, &whole) else { return };
         let version = if let Packet::Connect(c) = &packet { c.version } else { version };
         let again = bytes_of(version, &packet);
@@ -513,7 +513,7 @@ fn a_forwarded_message_is_encoded_like_an_ordinary_publish() {
             forward.encode_head(version, &mut bytes);
             bytes.extend_from_slice(message.payload);
             assert_eq!(bytes, bytes_of(version, &expected), "{version:?}");
-            assert_eq!(forward.bytes(version), bytes.len());
+            assert_eq!(forward.encoded_len(version), bytes.len());
         }
     }
 }

@@ -40,7 +40,7 @@ impl<'a> Unsubscribe<'a> {
     }
 
     /// Appends an UNSUBSCRIBE with these filters.
-    pub fn encode_for(version: Version, packet_id: u16, filters: &[&str], out: &mut Vec<u8>) {
+    pub fn encode_with_filters(version: Version, packet_id: u16, filters: &[&str], out: &mut Vec<u8>) {
         let mut list = Vec::new();
         for filter in filters {
             list.put_binary(filter.as_bytes());

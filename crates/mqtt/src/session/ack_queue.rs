@@ -12,16 +12,16 @@ pub struct AckTicket {
     qos: QoS,
     packet_id: u16,
     number: u32,
-    /// The ticket also stands for so many that were issued after it: see [`AckQueue::defer_all`].
+    /// Number of directly following tickets that this ticket also covers. See [`AckQueue::defer_batch`].
     followers: u8,
 }
 
 impl AckTicket {
-    /// The most messages that one ticket stands for.
+    /// Maximum number of messages that one ticket covers.
     pub const MESSAGES_MAX: usize = 1 + u8::MAX as usize;
 
-    /// Returns the number of messages that the ticket stands for.
-    pub fn messages(&self) -> usize {
+    /// Returns the number of messages that the ticket covers.
+    pub fn message_count(&self) -> usize {
         1 + usize::from(self.followers)
     }
 
@@ -50,24 +50,24 @@ impl AckTicket {
     }
 }
 
-/// Acknowledgements that wait for earlier ones.
+/// Queue of PUBACKs and PUBRECs that must wait until earlier acknowledgements are sent.
 #[derive(Debug, Default)]
 pub(super) struct AckQueue {
     /// Number of the next ticket. Tickets of QoS 0 do not use up a number.
     next_number: u32,
-    pending: Option<Box<Pending>>,
+    pending: Option<Box<PendingAcks>>,
 }
 
 #[derive(Debug, Default)]
-struct Pending {
-    /// Unsent acknowledgements, ordered by ticket number. The reason is `None` until the broker has decided.
+struct PendingAcks {
+    /// Unsent acknowledgements, ordered by ticket number. The reason code is `None` until the broker accepts or rejects.
     queue: VecDeque<(AckTicket, Option<Reason>)>,
     /// Number of QoS 1 messages in `queue`.
     qos1: usize,
 }
 
 impl AckQueue {
-    pub(super) fn issue(&mut self, qos: QoS, packet_id: u16) -> AckTicket {
+    pub(super) fn issue_ticket(&mut self, qos: QoS, packet_id: u16) -> AckTicket {
         let number = self.next_number;
         if qos > QoS::AtMostOnce {
             self.next_number = self.next_number.wrapping_add(1);
@@ -81,12 +81,12 @@ impl AckQueue {
     }
 
     /// Returns the number of unsent PUBACKs.
-    pub(super) fn qos1(&self) -> usize {
+    pub(super) fn pending_puback_count(&self) -> usize {
         self.pending.as_ref().map_or(0, |pending| pending.qos1)
     }
 
     /// Returns whether the PUBREC for this packet identifier is not sent yet.
-    pub(super) fn is_pending(&self, packet_id: u16) -> bool {
+    pub(super) fn is_pubrec_pending(&self, packet_id: u16) -> bool {
         let matches = |t: &AckTicket| t.packet_id == packet_id && t.qos == QoS::ExactlyOnce;
         self.pending.as_ref().is_some_and(|pending| pending.queue.iter().any(|(t, _)| matches(t)))
     }
@@ -98,19 +98,19 @@ impl AckQueue {
         }
     }
 
-    /// Defers the latest ticket, and QoS 1 messages with these packet identifiers behind it. Returns one ticket for all of them.
-    pub(super) fn defer_all(&mut self, first: AckTicket, others: impl Iterator<Item = u16>) -> AckTicket {
+    /// Defers the latest ticket, followed by QoS 1 messages with the packet ids `others`. Returns one ticket for all.
+    pub(super) fn defer_batch(&mut self, first: AckTicket, others: impl Iterator<Item = u16>) -> AckTicket {
         let before = self.len();
         self.defer(first);
         for packet_id in others {
-            let ticket = self.issue(QoS::AtLeastOnce, packet_id);
+            let ticket = self.issue_ticket(QoS::AtLeastOnce, packet_id);
             self.defer(ticket);
         }
         let followers = u8::try_from(self.len() - before - 1).expect("the caller keeps `MESSAGES_MAX`");
         AckTicket { followers, ..first }
     }
 
-    /// Sets the reason of an acknowledgement. Calls `send`, in order, for each one that can be sent now.
+    /// Sets the reason code of an acknowledgement. Calls `send`, in order, for each acknowledgement that can be sent now.
     pub(super) fn acknowledge(
         &mut self,
         ticket: AckTicket,
@@ -123,7 +123,7 @@ impl AckQueue {
         let Some(pending) = &mut self.pending else { return send(ticket, reason) };
         match pending.find(ticket) {
             Some(at) => {
-                pending.queue.range_mut(at..at + ticket.messages()).for_each(|it| it.1 = Some(reason))
+                pending.queue.range_mut(at..at + ticket.message_count()).for_each(|it| it.1 = Some(reason))
             }
             None => pending.push(ticket, Some(reason)),
         }
@@ -138,7 +138,7 @@ impl AckQueue {
     }
 }
 
-impl Pending {
+impl PendingAcks {
     fn push(&mut self, ticket: AckTicket, reason: Option<Reason>) {
         self.qos1 += usize::from(ticket.qos == QoS::AtLeastOnce);
         self.queue.push_back((ticket, reason));
@@ -163,7 +163,7 @@ mod tests {
         let mut acks = AckQueue { next_number, pending: None };
         let (mut sent, mut later) = (Vec::new(), Vec::new());
         for id in ids {
-            let ticket = acks.issue(QoS::AtLeastOnce, *id);
+            let ticket = acks.issue_ticket(QoS::AtLeastOnce, *id);
             if deferred.contains(id) {
                 acks.defer(ticket);
                 later.push(ticket);
@@ -175,7 +175,7 @@ mod tests {
         for ticket in later {
             acks.acknowledge(ticket, Reason::Success, |t, _| sent.push(t.packet_id));
         }
-        assert_eq!((acks.len(), acks.qos1(), acks.pending.is_none()), (0, 0, true));
+        assert_eq!((acks.len(), acks.pending_puback_count(), acks.pending.is_none()), (0, 0, true));
         sent
     }
 
@@ -194,10 +194,10 @@ mod tests {
     fn the_ticket_of_a_burst_answers_all_its_messages_in_their_turn() {
         let (mut acks, mut sent) = (AckQueue { next_number: u32::MAX - 2, pending: None }, Vec::new());
         let [earlier, burst, later] = [&[1][..], &[2, 3, 4], &[5, 6]].map(|ids| {
-            let first = acks.issue(QoS::AtLeastOnce, ids[0]);
-            acks.defer_all(first, ids[1..].iter().copied())
+            let first = acks.issue_ticket(QoS::AtLeastOnce, ids[0]);
+            acks.defer_batch(first, ids[1..].iter().copied())
         });
-        assert_eq!((acks.qos1(), burst.messages()), (6, 3));
+        assert_eq!((acks.pending_puback_count(), burst.message_count()), (6, 3));
         let (full, fine) = (Reason::QuotaExceeded, Reason::Success);
         for (ticket, reason, count) in [(burst, full, 0), (earlier, fine, 4), (later, fine, 6)] {
             acks.acknowledge(ticket, reason, |t, reason| sent.push((t.packet_id, reason)));
@@ -209,12 +209,12 @@ mod tests {
     #[test]
     fn qos_0_messages_are_not_acknowledged() {
         let mut acks = AckQueue::default();
-        let first = acks.issue(QoS::ExactlyOnce, 9);
+        let first = acks.issue_ticket(QoS::ExactlyOnce, 9);
         acks.defer(first);
-        let none = acks.issue(QoS::AtMostOnce, 0);
+        let none = acks.issue_ticket(QoS::AtMostOnce, 0);
         acks.defer(none);
         acks.acknowledge(none, Reason::Success, |_, _| panic!("QoS 0 is not acknowledged"));
-        assert!(acks.is_pending(9) && !acks.is_pending(0));
+        assert!(acks.is_pubrec_pending(9) && !acks.is_pubrec_pending(0));
         assert_eq!(acks.len(), 1);
     }
 }

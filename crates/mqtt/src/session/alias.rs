@@ -10,9 +10,9 @@ use crate::packet::Alias;
 const INBOUND_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of aliases that the server uses towards one client.
 const OUTBOUND_MAX: u16 = 64;
-/// Shorter topics get no alias, because the alias itself takes three bytes.
+/// Minimum length of a topic that gets an alias. The alias itself takes three bytes.
 const TOPIC_BYTES_MIN: usize = 4;
-/// Longer topics get no alias, to limit the memory per client.
+/// Maximum length of a topic that gets an alias. This limits the memory per client.
 const TOPIC_BYTES_MAX: usize = 1024;
 
 /// Aliases that the client has set.
@@ -44,7 +44,7 @@ impl InboundAliases {
     }
 }
 
-/// Aliases that the server uses towards the client. The first topics that are sent get one each.
+/// Topic aliases for messages to the client. Aliases are assigned to topics in order of first use.
 #[derive(Debug)]
 pub(super) struct OutboundAliases {
     max: u16,
@@ -53,7 +53,7 @@ pub(super) struct OutboundAliases {
 }
 
 impl OutboundAliases {
-    /// `client_max` is the maximum that the client allows.
+    /// `client_max` is the client's Topic Alias Maximum.
     pub(super) fn new(client_max: u16) -> OutboundAliases {
         OutboundAliases { max: client_max.min(OUTBOUND_MAX), topics: Vec::new() }
     }
@@ -76,7 +76,7 @@ impl OutboundAliases {
     }
 }
 
-/// FNV-1a. Comparing hashes first avoids most comparisons of texts.
+/// Returns the FNV-1a hash of a topic. Comparing hashes first avoids most string comparisons.
 fn hash(topic: &str) -> u32 {
     topic.bytes().fold(0x811C_9DC5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }

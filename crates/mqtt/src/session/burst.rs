@@ -26,11 +26,11 @@ pub struct Burst<'a> {
 /// The limits at which a burst ends.
 #[derive(Clone, Copy, Debug)]
 pub struct BurstLimits {
-    /// Size of the largest packet in bytes.
+    /// Maximum size of one packet in bytes.
     pub packet_bytes_max: usize,
-    /// Largest number of packets.
+    /// Maximum number of packets in the burst.
     pub count_max: usize,
-    /// The burst goes to other destinations, which accept no large payloads in it.
+    /// True if the burst is forwarded to other shards or nodes. Such a burst must not contain large payloads.
     pub is_forwarded: bool,
 }
 
@@ -53,8 +53,8 @@ struct BurstPacket<'a> {
 }
 
 impl<'a> Burst<'a> {
-    /// Collects the packets at the start of `bytes` that belong to one burst with this topic and QoS. `version` is that
-    /// of the client. With QoS 2 it is always empty.
+    /// Collects the packets at the start of `bytes` that form one burst with this topic and QoS. `version` is the client's
+    /// protocol version. With QoS 2 the burst is always empty.
     pub fn scan(
         topic: &'a str,
         qos: QoS,
@@ -89,7 +89,7 @@ impl<'a> Burst<'a> {
     }
 
     /// Returns the total size of the packets in bytes.
-    pub fn length(&self) -> usize {
+    pub fn total_bytes(&self) -> usize {
         self.bytes.len()
     }
 
@@ -140,14 +140,14 @@ impl<'a> Burst<'a> {
         }
     }
 
-    /// Returns an upper limit for the size of a packet that is sent with this topic and QoS 0.
+    /// Returns an upper bound for the size of any packet of the burst when it is sent with this topic and QoS 0.
     pub(super) fn packet_bytes_max(&self, topic: &str) -> usize {
         1 + 4 + 2 + topic.len() + 1 + self.payload_max
     }
 
     /// Returns the packets with this topic and QoS 0 in the format of `version`. Returns the received bytes if they
     /// already have that form. Otherwise encodes the packets into `buffer`, unless an earlier call has done that.
-    pub(super) fn packets_for<'b>(
+    pub(super) fn qos0_packets<'b>(
         &'b self,
         topic: &str,
         version: Version,
@@ -173,12 +173,12 @@ impl<'a> CommonHeader<'a> {
         let count_max = if self.qos == QoS::ExactlyOnce { 0 } else { count_max };
         while count < count_max
             && let rest = &bytes[length..]
-            && let Some((start, packet_length)) = self.parse_start(rest, packet_bytes_max)
+            && let Some((start, packet_length)) = self.parse_through_topic(rest, packet_bytes_max)
             && let Some(payload) = packet_length.checked_sub(start.len() + self.bytes_after_topic())
             && (payload < LARGE_PAYLOAD_BYTES || !is_forwarded)
         {
-            // Most packets are as long as the previous one, and then they start with the same bytes. Count those
-            // without parsing.
+            // Most packets have the same length as the previous packet and so start with the same bytes. Count such packets
+            // without parsing them.
             let packets = rest.chunks_exact(packet_length).take(count_max - count);
             let run = packets
                 .take_while(|p| p.starts_with(start) && self.is_valid_after_topic(&p[start.len()..]))
@@ -195,7 +195,7 @@ impl<'a> CommonHeader<'a> {
 
     /// Parses a PUBLISH up to the end of its topic. Returns these bytes and the size of the packet, or `None` if the
     /// packet is incomplete or does not have this header.
-    fn parse_start(&self, bytes: &'a [u8], packet_bytes_max: usize) -> Option<(&'a [u8], usize)> {
+    fn parse_through_topic(&self, bytes: &'a [u8], packet_bytes_max: usize) -> Option<(&'a [u8], usize)> {
         if *bytes.first()? != kind::PUBLISH << 4 | (self.qos as u8) << 1 {
             return None;
         }
@@ -221,7 +221,7 @@ impl<'a> CommonHeader<'a> {
         has_id && (!self.is_v5 || between.ends_with(&[0]))
     }
 
-    /// Parses the first packet. [`CommonHeader::scan`] must have validated it.
+    /// Parses the first packet in `bytes`, which [`CommonHeader::scan`] must have validated.
     #[inline]
     fn next_packet(&self, bytes: &'a [u8]) -> Option<BurstPacket<'a>> {
         let mut reader = Reader::new(bytes.get(1..)?);

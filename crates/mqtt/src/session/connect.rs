@@ -2,38 +2,38 @@
 
 use config::Zone;
 
-use super::{Close, OutputBuffer, Session};
+use super::{CloseCause, OutputBuffer, Session};
 use crate::codec::property::on;
 use crate::codec::{Properties, Property};
 use crate::packet::{Auth, Connack, Connect, Will};
 use crate::{Reason, Version, topic};
 
-/// Facts for the CONNACK of an accepted client.
+/// Values that the broker supplies for the CONNACK of an accepted client.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Welcome<'a> {
-    /// The client finds the session of an earlier connection.
+pub struct ConnackParams<'a> {
+    /// True if the client resumes the session of an earlier connection.
     pub session_present: bool,
-    /// The client id, if the CONNECT has none.
+    /// Client id that the server has assigned, if the CONNECT has none.
     pub assigned_id: Option<&'a str>,
     /// Time in seconds that the session will outlive its connection.
     pub expiry: u32,
-    /// The last message to a client that has authenticated by AUTH packets.
+    /// Final Authentication Data for a client that has used enhanced authentication (AUTH packets).
     pub proof: Option<&'a [u8]>,
     /// The mount point of a gateway's client.
     pub mountpoint: Option<&'a str>,
 }
 
 impl Session {
-    /// Sends a CONNACK with success. It contains only properties that differ from their defaults. Their order has no meaning; it
-    /// is the same as in other brokers.
-    pub fn connack(
+    /// Sends a successful CONNACK with only the properties that differ from their defaults. MQTT does not prescribe an order
+    /// of properties; the order here is the same as in other brokers.
+    pub fn send_connack(
         &mut self,
         connect: &Connect<'_>,
         zone: &Zone,
-        welcome: Welcome<'_>,
+        welcome: ConnackParams<'_>,
         out: &mut OutputBuffer,
     ) {
-        let Welcome { session_present, assigned_id, expiry, proof, mountpoint } = welcome;
+        let ConnackParams { session_present, assigned_id, expiry, proof, mountpoint } = welcome;
         self.rules.is_resumed = session_present;
         let mut list = Vec::new();
         if self.version().is_v5() {
@@ -91,8 +91,8 @@ fn auth_method<'a>(connect: &Connect<'a>) -> Option<&'a str> {
     connect.properties.find(|p| if let Property::AuthMethod(name) = p { Some(name) } else { None })
 }
 
-/// Checks a CONNECT against the rules of its protocol version and the settings of its zone. Does not check the login and
-/// the length of the client id. `is_proved`: the client has authenticated by the method that it names.
+/// Checks a CONNECT against the rules of its protocol version and the settings of its zone, but not the credentials or the
+/// client id length. `is_proved` is true if the client has passed the authentication method named in the CONNECT.
 pub fn check_connect(connect: &Connect<'_>, zone: &Zone, is_proved: bool) -> Result<(), Reason> {
     // 3.1.1 allows an empty client id only with Clean Session [MQTT-3.1.3-8]. 3.1 never allows it.
     let may_be_empty = match connect.version {
@@ -150,15 +150,15 @@ impl From<&Connect<'_>> for ClientCapabilities {
     }
 }
 
-/// For a client whose CONNECT could not be decoded completely.
+/// Default capabilities for a client whose CONNECT could not be decoded completely.
 impl From<Version> for ClientCapabilities {
     fn from(version: Version) -> ClientCapabilities {
         ClientCapabilities { version, packet_bytes_max: u32::MAX }
     }
 }
 
-/// Sends an AUTH to a client that authenticates (§4.12), unless it is larger than the client accepts [MQTT-3.1.2-24].
-pub fn authenticate(
+/// Sends an AUTH packet (§4.12), unless the packet exceeds the client's Maximum Packet Size [MQTT-3.1.2-24].
+pub fn send_auth_packet(
     client: impl Into<ClientCapabilities>,
     reason: Reason,
     method: &str,
@@ -169,18 +169,18 @@ pub fn authenticate(
     Property::AuthMethod(method).write(&mut list);
     Property::AuthData(data).write(&mut list);
     let auth = Auth { reason, properties: Properties::trusted(&list) };
-    out.packet_within(client.into().packet_bytes_max as usize, |bytes| auth.encode(bytes));
+    out.append_packet_within(client.into().packet_bytes_max as usize, |bytes| auth.encode(bytes));
 }
 
 /// Refuses a CONNECT and closes the connection. There is no CONNACK if a client of 3.x has violated the protocol,
 /// because 3.x has no return code for that [MQTT-3.2.2-6], or if the CONNACK is larger than the client accepts
 /// [MQTT-3.1.2-24].
-pub fn refuse(client: impl Into<ClientCapabilities>, reason: Reason, out: &mut OutputBuffer) {
-    redirect(client, reason, None, out);
+pub fn refuse_connect(client: impl Into<ClientCapabilities>, reason: Reason, out: &mut OutputBuffer) {
+    redirect_client(client, reason, None, out);
 }
 
-/// Like [`refuse`]. A client of 5.0 also gets the Server Reference.
-pub fn redirect(
+/// Like [`refuse_connect`], but a client of MQTT 5.0 also gets the Server Reference.
+pub fn redirect_client(
     client: impl Into<ClientCapabilities>,
     reason: Reason,
     reference: Option<&str>,
@@ -193,15 +193,15 @@ pub fn redirect(
     );
     if version.is_v5() || !is_violation {
         let reason = reason.or_unspecified(on::CONNACK);
-        send_with_reference(reference, packet_bytes_max as usize, out, |properties, bytes| {
+        send_with_server_reference(reference, packet_bytes_max as usize, out, |properties, bytes| {
             Connack { session_present: false, reason, properties }.encode(version, bytes);
         });
     }
-    out.close(Close::ByServer(reason));
+    out.close(CloseCause::ByServer(reason));
 }
 
 /// Sends a packet with a Server Reference, or without it if the packet would be too large. Returns false if neither fits.
-pub(super) fn send_with_reference(
+pub(super) fn send_with_server_reference(
     reference: Option<&str>,
     bytes_max: usize,
     out: &mut OutputBuffer,
@@ -211,6 +211,6 @@ pub(super) fn send_with_reference(
     if let Some(reference) = reference.filter(|text| text.len() <= usize::from(u16::MAX)) {
         Property::ServerReference(reference).write(&mut list);
     }
-    out.packet_within(bytes_max, |bytes| write(Properties::trusted(&list), bytes))
-        || out.packet_within(bytes_max, |bytes| write(Properties::NONE, bytes))
+    out.append_packet_within(bytes_max, |bytes| write(Properties::trusted(&list), bytes))
+        || out.append_packet_within(bytes_max, |bytes| write(Properties::NONE, bytes))
 }

@@ -1,5 +1,5 @@
-//! The ways in which a message gets into the output of a client: encoded for it alone, as a copy of another client's packet, or in a
-//! burst.
+//! Writes messages to a client's output buffer in one of three ways: encoded for this client alone, copied from another
+//! client's packet, or as part of a burst.
 
 use super::encode_cache::CacheKey;
 use super::{
@@ -29,10 +29,10 @@ impl Session {
         outcome
     }
 
-    /// Sends the packet again that another client has just got with QoS 0. Returns false if it does not fit this client, so that
-    /// [`Session::deliver`] is needed.
+    /// Sends the cached QoS 0 packet that another client has just received. Returns false if the packet is not suitable for
+    /// this client; the caller must then use [`Session::deliver`].
     #[inline(always)]
-    pub fn deliver_again(
+    pub fn deliver_cached_qos0(
         &self,
         message: &MessageRef<'_>,
         cache: &EncodeCache,
@@ -43,9 +43,9 @@ impl Session {
         let fits = cache.has_packet(self.cache_key(QoS::AtMostOnce, retain))
             && message.expiry.is_none()
             && message.payload.len() < LARGE_PAYLOAD_BYTES
-            && self.takes_unchanged(packet.len());
+            && self.can_reuse_packet(packet.len());
         if fits {
-            out.repeat_packet(packet, None, None);
+            out.append_cached_packet(packet, None, None);
         }
         fits
     }
@@ -88,7 +88,7 @@ impl Session {
         cache: &mut EncodeCache,
         out: &mut OutputBuffer,
     ) -> bool {
-        if !self.takes_unchanged(burst.packet_bytes_max(topic)) {
+        if !self.can_reuse_packet(burst.packet_bytes_max(topic)) {
             return false;
         }
         cache.write_burst(burst, topic, self.version(), out);
@@ -100,9 +100,9 @@ impl Session {
         CacheKey { is_v5: self.version().is_v5(), qos, retain }
     }
 
-    /// Returns whether a packet of this size that was encoded for another client suits this one.
+    /// Returns whether this client can receive, unchanged, a packet of this size that was encoded for another client.
     #[inline(always)]
-    fn takes_unchanged(&self, packet_bytes: usize) -> bool {
+    fn can_reuse_packet(&self, packet_bytes: usize) -> bool {
         packet_bytes <= self.rules.client_packet_max as usize && !self.outgoing.rewrites_topics()
     }
 }

@@ -11,18 +11,18 @@ use crate::{Epoch, Message, MessageRef, Properties, QoS, Version};
 /// not fit in the CPU cache.
 const SHARED_BYTES_MIN: usize = 4096;
 
-/// Encodings that the deliveries of one message share. Reuse it for the next message to avoid allocations.
+/// Cache of the encodings that all deliveries of one message share. Reuse it for the next message to avoid allocations.
 #[derive(Debug, Default)]
 pub struct EncodeCache {
     message: Option<Message>,
-    /// A buffer that may hold one of the next messages already.
+    /// An existing buffer that may already contain an upcoming large message, so that no copy is needed.
     offered: Option<Message>,
     /// Buffer in which small messages are encoded before they are copied to their own allocation.
     scratch: Vec<u8>,
     /// Number of bytes in `scratch` before the payload; 0 if `scratch` belongs to another message.
     scratch_header: usize,
-    /// True if several clients receive the message, or if more messages of the same burst follow. Only then is it worth
-    /// caching a packet.
+    /// True if several clients receive the message, or if more messages of the same burst follow. Caching a packet is only
+    /// useful in these cases.
     has_several_receivers: bool,
     packet: Vec<u8>,
     packet_key: Option<CacheKey>,
@@ -59,7 +59,7 @@ impl EncodeCache {
         self.packet_key = None;
     }
 
-    /// Prepares the cache for the next message of a burst. It differs from the previous message only in the payload.
+    /// Prepares the cache for the next message of a burst, which differs from the previous message only in the payload.
     pub fn begin_burst_message(&mut self, payload: &[u8]) {
         self.message = None;
         self.has_several_receivers = true;
@@ -86,9 +86,9 @@ impl EncodeCache {
         out: &mut OutputBuffer,
     ) {
         let key = usize::from(version.is_v5());
-        let packets = burst.packets_for(topic, version, &mut self.bursts[key]);
+        let packets = burst.qos0_packets(topic, version, &mut self.bursts[key]);
         if !self.has_several_receivers || packets.len() < SHARED_BYTES_MIN {
-            return out.packet(|bytes| bytes.extend_from_slice(packets));
+            return out.append_packet(|bytes| bytes.extend_from_slice(packets));
         }
         let message = MessageRef {
             topic: "",
@@ -103,7 +103,7 @@ impl EncodeCache {
         out.append_shared(self.shared[key].get_or_insert_with(|| message.to_message()));
     }
 
-    /// Announces the number of sessions that will receive the message.
+    /// Tells the cache how many sessions will receive the message.
     pub fn expect_receivers(&mut self, count: usize) {
         self.has_several_receivers |= count > 1;
     }
@@ -112,12 +112,12 @@ impl EncodeCache {
     pub fn shared_message(&mut self, message: &MessageRef<'_>) -> &Message {
         self.message.get_or_insert_with(|| match message.payload.len() {
             ..LARGE_PAYLOAD_BYTES => message.message_via_scratch(&mut self.scratch, &mut self.scratch_header),
-            _ => large_message(message, self.offered.as_ref()),
+            _ => reuse_or_copy_large_message(message, self.offered.as_ref()),
         })
     }
 
-    /// Offers a buffer to [`EncodeCache::shared_message`], which takes it for a large message that lies in it. `None` ends the offer.
-    pub fn offer(&mut self, buffer: Option<Message>) {
+    /// Lets [`EncodeCache::shared_message`] reuse `buffer` for a large message that is stored in it. `None` ends the reuse.
+    pub fn offer_buffer(&mut self, buffer: Option<Message>) {
         (self.message, self.offered) = (None, buffer);
     }
 
@@ -126,7 +126,7 @@ impl EncodeCache {
         self.message.get_or_insert_with(|| encoded.to_message())
     }
 
-    /// Gives the cache the buffer of its message.
+    /// Sets the shared buffer of the current message.
     pub fn set_message(&mut self, message: Message) {
         self.message = Some(message);
     }
@@ -139,12 +139,12 @@ impl EncodeCache {
         self.has_several_receivers
     }
 
-    /// Returns whether the cached packet fits this key.
+    /// Returns whether the cached packet was encoded for this key.
     pub(super) fn has_packet(&self, key: CacheKey) -> bool {
         self.packet_key == Some(key)
     }
 
-    /// Returns the cached packet without a large payload, and the position of its packet identifier.
+    /// Returns the cached packet and the offset of its packet identifier. A large payload is not included in the packet.
     pub(super) fn packet(&self) -> (&[u8], usize) {
         (&self.packet, self.packet_id_offset)
     }
@@ -184,6 +184,6 @@ impl EncodeCache {
 }
 
 #[inline(never)]
-fn large_message(message: &MessageRef<'_>, offered: Option<&Message>) -> Message {
+fn reuse_or_copy_large_message(message: &MessageRef<'_>, offered: Option<&Message>) -> Message {
     offered.filter(|buffer| buffer.is_buffer_of(message)).cloned().unwrap_or_else(|| message.to_message())
 }

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 
 use super::ack_queue::{AckQueue, AckTicket};
 use super::alias::InboundAliases;
-use super::{Published, Rules, Session, Topic};
+use super::{AcceptedPublish, PacketLimits, Session, Topic};
 use crate::codec::Property;
 use crate::message::is_forwarded;
 use crate::packet::Publish;
@@ -14,12 +14,12 @@ use crate::{Epoch, MessageRef, Now, Properties, QoS, Reason};
 
 /// Maximum number of unsent acknowledgements. It is the number of packet identifiers.
 const PENDING_ACKS_MAX: usize = 65_535;
-/// Unsent acknowledgements at which a client should not be read.
+/// Number of unsent acknowledgements at which the server should stop reading from the client (back-pressure).
 const PENDING_ACKS_MANY: usize = 512;
 
 impl Session {
-    /// Returns the valid encoding, without the payload, of the message that a PUBLISH would become. It changes nothing.
-    pub fn message_head(
+    /// Encodes the message that a PUBLISH would become, without the payload; `None` if invalid. The session is not changed.
+    pub fn encode_message_head(
         &self,
         publish: &Publish<'_>,
         mountpoint: &str,
@@ -40,8 +40,8 @@ impl Session {
 
 /// State of the messages that the client sends.
 #[derive(Debug)]
-pub(super) struct Incoming {
-    /// `None` if no QoS 2 message waits for PUBREL, to save memory.
+pub(super) struct IncomingState {
+    /// QoS 2 messages that wait for PUBREL. `None` if there are none, to save memory.
     awaiting_rel: Option<Box<AwaitingRel>>,
     /// Maximum number of messages in `awaiting_rel`.
     awaiting_rel_max: Option<u16>,
@@ -55,7 +55,7 @@ struct AwaitingRel {
     /// Packet identifiers in ascending order, with the time of arrival. Usually new ones are added at the end and the
     /// first one is removed.
     ids: VecDeque<(u16, Now)>,
-    /// No message arrived before this time. It can be earlier than the first arrival.
+    /// Lower bound for the arrival times in `ids`. May be earlier than the actual oldest arrival.
     oldest: Now,
 }
 
@@ -85,8 +85,8 @@ impl AwaitingRel {
     }
 }
 
-/// The reason for which a PUBLISH is not a new message.
-pub(super) enum Rejection {
+/// The reason why a PUBLISH is not accepted as a new message.
+pub(super) enum PublishRejection {
     /// A QoS 2 message that arrived before. Only the PUBREC is repeated [MQTT-4.3.3-10].
     Duplicate(u16),
     /// A QoS 2 message that arrived before and whose PUBREC is not sent yet.
@@ -95,49 +95,49 @@ pub(super) enum Rejection {
     Violation(Reason),
 }
 
-impl From<Reason> for Rejection {
-    fn from(reason: Reason) -> Rejection {
-        Rejection::Violation(reason)
+impl From<Reason> for PublishRejection {
+    fn from(reason: Reason) -> PublishRejection {
+        PublishRejection::Violation(reason)
     }
 }
 
-impl Incoming {
+impl IncomingState {
     pub(super) fn new(
         awaiting_rel_max: Option<u16>,
         alias_max: u16,
         awaiting_rel: Vec<u16>,
         now: Now,
-    ) -> Incoming {
+    ) -> IncomingState {
         let mut ids: VecDeque<(u16, Now)> = awaiting_rel.into_iter().map(|id| (id, now)).collect();
         ids.make_contiguous().sort_unstable();
         let awaiting_rel = (!ids.is_empty()).then(|| Box::new(AwaitingRel { ids, oldest: now }));
-        Incoming { awaiting_rel, awaiting_rel_max, alias_max, aliases: None }
+        IncomingState { awaiting_rel, awaiting_rel_max, alias_max, aliases: None }
     }
 
-    pub(super) fn publish<'p>(
+    pub(super) fn handle_publish<'p>(
         &mut self,
         publish: &Publish<'p>,
-        rules: &Rules,
+        rules: &PacketLimits,
         acks: &mut AckQueue,
         now: Now,
-    ) -> Result<Published<'p>, Rejection> {
-        let qos = rules.check_flags(publish.qos, publish.retain)?;
+    ) -> Result<AcceptedPublish<'p>, PublishRejection> {
+        let qos = rules.check_qos_and_retain(publish.qos, publish.retain)?;
         let properties = PublishProperties::split(publish)?;
-        let topic = self.topic(publish.topic, properties.alias)?;
+        let topic = self.resolve_topic(publish.topic, properties.alias)?;
         rules.check_topic(&topic)?;
         if publish.qos == QoS::ExactlyOnce && self.is_awaiting_rel(publish.packet_id) {
-            let is_pending = acks.is_pending(publish.packet_id);
+            let is_pending = acks.is_pubrec_pending(publish.packet_id);
             return Err(if is_pending {
-                Rejection::DuplicatePending
+                PublishRejection::DuplicatePending
             } else {
-                Rejection::Duplicate(publish.packet_id)
+                PublishRejection::Duplicate(publish.packet_id)
             });
         }
         self.check_receive_max(publish.qos, rules, acks, now)?;
         if publish.qos == QoS::ExactlyOnce {
-            self.await_rel(publish.packet_id, now);
+            self.start_awaiting_pubrel(publish.packet_id, now);
         }
-        Ok(Published {
+        Ok(AcceptedPublish {
             topic,
             qos,
             retain: publish.retain,
@@ -145,12 +145,12 @@ impl Incoming {
             properties: properties.forwarded,
             expiry: properties.expiry,
             payload: publish.payload,
-            ticket: acks.issue(publish.qos, publish.packet_id),
+            ticket: acks.issue_ticket(publish.qos, publish.packet_id),
         })
     }
 
     #[inline(always)]
-    fn await_rel(&mut self, packet_id: u16, now: Now) {
+    fn start_awaiting_pubrel(&mut self, packet_id: u16, now: Now) {
         let empty = || Box::new(AwaitingRel { ids: VecDeque::new(), oldest: now });
         self.awaiting_rel.get_or_insert_with(empty).insert(packet_id, now);
     }
@@ -160,32 +160,32 @@ impl Incoming {
     fn check_receive_max(
         &mut self,
         qos: QoS,
-        rules: &Rules,
+        rules: &PacketLimits,
         acks: &AckQueue,
         now: Now,
     ) -> Result<(), Reason> {
         if qos == QoS::AtMostOnce {
             return Ok(());
         }
-        let qos1 = if rules.version.is_v5() { acks.qos1() } else { 0 };
+        let qos1 = if rules.version.is_v5() { acks.pending_puback_count() } else { 0 };
         let counts = qos == QoS::ExactlyOnce || rules.version.is_v5();
         if counts
             && let Some(max) = self.awaiting_rel_max.map(usize::from)
-            && self.awaiting_rel() + qos1 >= max
+            && self.awaiting_rel_count() + qos1 >= max
         {
             self.expire(now, rules.await_rel_timeout_ms);
-            if self.awaiting_rel() + qos1 >= max {
+            if self.awaiting_rel_count() + qos1 >= max {
                 return Err(Reason::ReceiveMaximumExceeded);
             }
         }
         if acks.len() >= PENDING_ACKS_MAX { Err(Reason::ReceiveMaximumExceeded) } else { Ok(()) }
     }
 
-    fn topic<'p>(&mut self, name: &'p str, alias: Option<u16>) -> Result<Topic<'p>, Reason> {
+    fn resolve_topic<'p>(&mut self, name: &'p str, alias: Option<u16>) -> Result<Topic<'p>, Reason> {
         let Some(alias) = alias else {
             return if name.is_empty() { Err(Reason::ProtocolError) } else { Ok(Topic::Packet(name)) };
         };
-        // [MQTT-3.3.2-8] [MQTT-3.3.2-9]
+        // An alias must be between 1 and the Topic Alias Maximum [MQTT-3.3.2-8] [MQTT-3.3.2-9].
         if alias == 0 || alias > self.alias_max {
             return Err(Reason::TopicAliasInvalid);
         }
@@ -210,7 +210,7 @@ impl Incoming {
     }
 
     /// Handles a PUBREL. Returns whether the packet identifier was known.
-    pub(super) fn release(&mut self, packet_id: u16) -> bool {
+    pub(super) fn handle_pubrel(&mut self, packet_id: u16) -> bool {
         self.awaiting_rel.as_mut().is_some_and(|waiting| waiting.remove(packet_id))
     }
 
@@ -218,7 +218,7 @@ impl Incoming {
         self.awaiting_rel.as_ref().is_some_and(|waiting| waiting.find(packet_id).is_ok())
     }
 
-    pub(super) fn awaiting_rel(&self) -> usize {
+    pub(super) fn awaiting_rel_count(&self) -> usize {
         self.awaiting_rel.as_ref().map_or(0, |waiting| waiting.ids.len())
     }
 
@@ -227,14 +227,14 @@ impl Incoming {
     }
 
     /// Returns the time at which the first PUBREL may be overdue.
-    pub(super) fn wake_at(&self, timeout_ms: Option<NonZeroU64>) -> Option<Now> {
+    pub(super) fn next_pubrel_deadline(&self, timeout_ms: Option<NonZeroU64>) -> Option<Now> {
         let awaiting_rel = self.awaiting_rel.as_ref().filter(|waiting| !waiting.ids.is_empty())?;
         Some(awaiting_rel.oldest.plus(timeout_ms?.get()))
     }
 
     /// Removes messages whose PUBREL is overdue, and frees memory that is not needed.
     pub(super) fn expire(&mut self, now: Now, timeout_ms: Option<NonZeroU64>) {
-        if self.wake_at(timeout_ms).is_some_and(|at| now >= at)
+        if self.next_pubrel_deadline(timeout_ms).is_some_and(|at| now >= at)
             && let (Some(awaiting_rel), Some(timeout_ms)) = (&mut self.awaiting_rel, timeout_ms)
         {
             awaiting_rel.ids.retain(|(_, arrived_at)| now.since(*arrived_at) < timeout_ms.get());
@@ -245,7 +245,7 @@ impl Incoming {
     }
 }
 
-/// The properties of a PUBLISH, split into those for subscribers and those for the server.
+/// The properties of a PUBLISH, split into properties to forward to subscribers and properties for the server.
 struct PublishProperties<'p> {
     forwarded: Cow<'p, [u8]>,
     expiry: Option<u32>,
@@ -260,10 +260,9 @@ impl<'p> PublishProperties<'p> {
         if raw.is_empty() {
             return Ok(properties);
         }
-        // Range of the forwarded properties, if they are contiguous. Usually they are, and then they need not be
-        // copied.
+        // Find the byte range of the forwarded properties. They are usually contiguous, and then need not be copied.
         let (mut at, mut run, mut runs) = (0, 0..0, 0);
-        for (property, bytes) in publish.properties.spans() {
+        for (property, bytes) in publish.properties.iter_with_bytes() {
             if is_forwarded(&property) {
                 if run.end != at || runs == 0 {
                     runs += 1;
@@ -283,7 +282,7 @@ impl<'p> PublishProperties<'p> {
         properties.forwarded = if runs <= 1 {
             Cow::Borrowed(&raw[run])
         } else {
-            let forwarded = publish.properties.spans().filter(|(p, _)| is_forwarded(p));
+            let forwarded = publish.properties.iter_with_bytes().filter(|(p, _)| is_forwarded(p));
             Cow::Owned(forwarded.flat_map(|(_, bytes)| bytes).copied().collect())
         };
         Ok(properties)
@@ -295,7 +294,7 @@ impl super::Session {
     pub fn resume_publish(&mut self, ticket: AckTicket, now: Now) {
         self.restart_keep_alive(now);
         if let Some(packet_id) = ticket.qos2_packet_id() {
-            self.incoming.await_rel(packet_id, now);
+            self.incoming.start_awaiting_pubrel(packet_id, now);
         }
     }
 
@@ -304,15 +303,15 @@ impl super::Session {
         self.incoming.is_awaiting_rel(packet_id)
     }
 
-    /// Returns whether the next PUBLISH should wait until the broker has acknowledged earlier ones, as it might exceed a limit.
+    /// Returns whether the next PUBLISH might exceed a limit, and so should wait until earlier messages are acknowledged.
     pub fn has_many_pending_acks(&self) -> bool {
         self.has_pending_acks() && self.capacity_for_pending_acks() == 0
     }
 
-    /// Returns how many more QoS 1 messages may wait for their acknowledgement before that is so.
+    /// Returns how many more unacknowledged QoS 1 messages are allowed before the next PUBLISH has to wait.
     pub fn capacity_for_pending_acks(&self) -> usize {
-        let counted =
-            self.incoming.awaiting_rel() + if self.rules.version.is_v5() { self.acks.qos1() } else { 0 };
+        let counted = self.incoming.awaiting_rel_count()
+            + if self.rules.version.is_v5() { self.acks.pending_puback_count() } else { 0 };
         let allowed = self.incoming.awaiting_rel_max.map_or(usize::MAX, usize::from);
         allowed.saturating_sub(counted).min(PENDING_ACKS_MANY.saturating_sub(self.acks.len()))
     }

@@ -1,5 +1,5 @@
 //! The state of unfinished QoS 1 and 2 exchanges. It outlives the connection and moves to another node with the session.
-//! Its encoding, with all numbers big-endian:
+//! The state is encoded as follows, with all numbers big-endian:
 //!
 //! ```text
 //! layout u8 = 1 · last packet identifier u16
@@ -24,19 +24,19 @@ const SUBSCRIPTION_ID_MAX: u32 = 268_435_455;
 
 /// A message that the client has not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct InflightEntry {
     pub(super) id: u16,
-    /// At least once or exactly once.
+    /// QoS of the delivery: 1 or 2.
     pub(super) qos: QoS,
     pub(super) retain: bool,
-    /// `None` after the PUBREC. From then on only the PUBREL is repeated.
+    /// The message, or `None` after the PUBREC. From then on only the PUBREL is retransmitted.
     pub(super) message: Option<Message>,
     pub(super) subscription_ids: SubscriptionIds,
     /// See [`super::DeliveryOptions::tag`].
     pub(super) tag: u32,
 }
 
-/// Most messages have no subscription identifier or one, which needs no allocation.
+/// Subscription identifiers of a delivery. The common cases, no identifier or a single one, need no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SubscriptionIds {
     None,
@@ -62,18 +62,18 @@ impl SubscriptionIds {
     }
 }
 
-/// Unfinished QoS 1 and 2 exchanges of a session without a connection. The default value is that of a new session.
+/// Unfinished QoS 1 and 2 exchanges of a disconnected session. The default value is the state of a new session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inflight {
+pub struct InflightState {
     /// Messages to the client, in the order of sending.
-    pub(super) entries: VecDeque<Entry>,
+    pub(super) entries: VecDeque<InflightEntry>,
     /// Packet identifiers of QoS 2 messages from the client that wait for PUBREL.
     pub(super) awaiting_rel: Vec<u16>,
     /// Packet identifier of the last message to the client.
     pub(super) last_id: u16,
 }
 
-impl Inflight {
+impl InflightState {
     /// Returns the number of messages that the client has not acknowledged.
     pub fn len(&self) -> usize {
         self.entries.len()
@@ -84,14 +84,14 @@ impl Inflight {
         self.entries.is_empty()
     }
 
-    /// Puts together the state of a session whose parts were stored. Packet identifiers go on behind the last entry.
-    pub fn from_parts(entries: VecDeque<Entry>, awaiting_rel: Vec<u16>) -> Inflight {
+    /// Rebuilds the inflight state from its stored parts. New packet identifiers continue after that of the last entry.
+    pub fn from_parts(entries: VecDeque<InflightEntry>, awaiting_rel: Vec<u16>) -> InflightState {
         let last_id = entries.back().map_or(0, |entry| entry.id);
-        Inflight { entries, awaiting_rel, last_id }
+        InflightState { entries, awaiting_rel, last_id }
     }
 
     /// Returns the messages that the client has not acknowledged, in the order of sending.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub fn entries(&self) -> impl Iterator<Item = &InflightEntry> {
         self.entries.iter()
     }
 
@@ -105,14 +105,14 @@ impl Inflight {
         self.entries.iter().filter_map(|e| e.message.as_ref())
     }
 
-    /// Returns the QoS 1 messages among them, with their tags. They may also be given to another client, because QoS 1
-    /// allows duplicates.
+    /// Returns the unacknowledged QoS 1 messages with their tags. These messages may also be given to another client,
+    /// because QoS 1 allows duplicates.
     pub fn messages_qos1(&self) -> impl Iterator<Item = (u32, &Message)> {
         let qos1 = self.entries.iter().filter(|e| e.qos == QoS::AtLeastOnce);
         qos1.filter_map(|e| Some((e.tag, e.message.as_ref()?)))
     }
 
-    /// Removes the QoS 1 messages that have one of the tags, because other clients get them.
+    /// Removes the QoS 1 messages that have one of `tags`, because they are redelivered to other clients.
     pub fn remove_qos1(&mut self, tags: &[u32]) {
         self.entries.retain(|entry| entry.qos != QoS::AtLeastOnce || !tags.contains(&entry.tag));
     }
@@ -145,7 +145,7 @@ impl Inflight {
     }
 
     /// Decodes and validates bytes that may come from the network. Returns `None` if they are invalid.
-    pub fn decode(bytes: &[u8]) -> Option<Inflight> {
+    pub fn decode(bytes: &[u8]) -> Option<InflightState> {
         let mut reader = Reader::new(bytes);
         if reader.u8().ok()? != LAYOUT {
             return None;
@@ -160,21 +160,28 @@ impl Inflight {
         seen.clear();
         let mut entries = VecDeque::new();
         for _ in 0..reader.u16().ok()? {
-            let entry = Entry::decode(&mut reader).filter(|e| seen.insert(e.id))?;
+            let entry = InflightEntry::decode(&mut reader).filter(|e| seen.insert(e.id))?;
             entries.push_back(entry);
         }
-        reader.is_empty().then_some(Inflight { entries, awaiting_rel, last_id })
+        reader.is_empty().then_some(InflightState { entries, awaiting_rel, last_id })
     }
 }
 
-impl Entry {
-    /// A message that may have been sent with this packet identifier; `None`: the client has answered it with PUBREC.
-    pub fn new(id: u16, message: Option<Message>, options: &DeliveryOptions<'_>) -> Entry {
+impl InflightEntry {
+    /// Creates an entry for a message that may have been sent with packet identifier `id`. `message` is `None` after PUBREC.
+    pub fn new(id: u16, message: Option<Message>, options: &DeliveryOptions<'_>) -> InflightEntry {
         let DeliveryOptions { qos, retain, subscription_ids, tag } = *options;
-        Entry { id, qos, retain, message, subscription_ids: SubscriptionIds::new(subscription_ids), tag }
+        InflightEntry {
+            id,
+            qos,
+            retain,
+            message,
+            subscription_ids: SubscriptionIds::new(subscription_ids),
+            tag,
+        }
     }
 
-    /// Returns the options with which it was sent.
+    /// Returns the options with which the message was sent.
     pub fn options(&self) -> DeliveryOptions<'_> {
         DeliveryOptions {
             qos: self.qos,
@@ -184,17 +191,17 @@ impl Entry {
         }
     }
 
-    /// Returns its packet identifier.
+    /// Returns the packet identifier of the message.
     pub fn packet_id(&self) -> u16 {
         self.id
     }
 
-    /// Returns the message; after a PUBREC there is none.
+    /// Returns the message, or `None` after a PUBREC.
     pub fn message(&self) -> Option<&Message> {
         self.message.as_ref()
     }
 
-    /// Appends everything but the message.
+    /// Appends all fields of the entry except the message.
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         let retain = if self.retain { RETAIN } else { 0 };
         let released = if self.message.is_none() { RELEASED } else { 0 };
@@ -209,26 +216,28 @@ impl Entry {
         }
     }
 
-    /// Makes the entry of a message again from the bytes of [`Entry::encode_head`]. Returns `None` if they are invalid.
-    pub fn from_head(head: &[u8], message: Option<Message>) -> Option<Entry> {
+    /// Rebuilds an entry from the bytes of [`InflightEntry::encode_head`] and its message. Returns `None` if they are
+    /// invalid.
+    pub fn from_head(head: &[u8], message: Option<Message>) -> Option<InflightEntry> {
         let mut reader = Reader::new(head);
-        let (entry, is_released) = Entry::decode_head(&mut reader)?;
+        let (entry, is_released) = InflightEntry::decode_head(&mut reader)?;
         let message = message.filter(|_| !is_released);
-        (reader.is_empty() && (is_released || message.is_some())).then_some(Entry { message, ..entry })
+        (reader.is_empty() && (is_released || message.is_some()))
+            .then_some(InflightEntry { message, ..entry })
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Option<Entry> {
-        let (entry, is_released) = Entry::decode_head(reader)?;
+    fn decode(reader: &mut Reader<'_>) -> Option<InflightEntry> {
+        let (entry, is_released) = InflightEntry::decode_head(reader)?;
         if is_released {
             return Some(entry);
         }
         let length = reader.u32().ok()?;
         let message = Some(Message::from_bytes(reader.take(length as usize).ok()?).ok()?);
-        Some(Entry { message, ..entry })
+        Some(InflightEntry { message, ..entry })
     }
 
-    /// Decodes everything but the message, and whether the message was released by a PUBREC.
-    fn decode_head(reader: &mut Reader<'_>) -> Option<(Entry, bool)> {
+    /// Decodes all fields of an entry except the message. Also returns whether a PUBREC has released the message.
+    fn decode_head(reader: &mut Reader<'_>) -> Option<(InflightEntry, bool)> {
         let id = reader.packet_id().ok()?;
         let flags = reader.u8().ok()?;
         let qos = QoS::from_bits(flags & 3).filter(|q| *q > QoS::AtMostOnce)?;
@@ -243,7 +252,7 @@ impl Entry {
         }
         let retain = flags & RETAIN != 0;
         let subscription_ids = SubscriptionIds::new(&ids);
-        Some((Entry { id, qos, retain, message: None, subscription_ids, tag }, is_released))
+        Some((InflightEntry { id, qos, retain, message: None, subscription_ids, tag }, is_released))
     }
 }
 
@@ -252,7 +261,7 @@ mod tests {
     use super::*;
     use crate::{Epoch, MessageRef, Properties};
 
-    fn sample() -> Inflight {
+    fn sample() -> InflightState {
         let view = MessageRef {
             topic: "a",
             payload: b"p",
@@ -263,7 +272,7 @@ mod tests {
             expiry: None,
             publisher: b"c",
         };
-        let entry = |id, qos, message, ids: &[u32]| Entry {
+        let entry = |id, qos, message, ids: &[u32]| InflightEntry {
             id,
             qos,
             retain: id == 7,
@@ -271,7 +280,7 @@ mod tests {
             subscription_ids: SubscriptionIds::new(ids),
             tag: u32::from(id),
         };
-        Inflight {
+        InflightState {
             entries: [
                 entry(7, QoS::AtLeastOnce, Some(view.to_message()), &[]),
                 entry(8, QoS::ExactlyOnce, Some(view.to_message()), &[9]),
@@ -286,10 +295,10 @@ mod tests {
 
     #[test]
     fn the_state_is_unchanged_after_encoding_and_decoding() {
-        for inflight in [sample(), Inflight::default()] {
+        for inflight in [sample(), InflightState::default()] {
             let mut bytes = Vec::new();
             inflight.encode(&mut bytes);
-            assert_eq!(Inflight::decode(&bytes), Some(inflight));
+            assert_eq!(InflightState::decode(&bytes), Some(inflight));
         }
     }
 
@@ -307,13 +316,13 @@ mod tests {
         let mut bytes = Vec::new();
         sample().encode(&mut bytes);
         for cut in 0..bytes.len() {
-            assert_eq!(Inflight::decode(&bytes[..cut]), None, "cut at {cut}");
+            assert_eq!(InflightState::decode(&bytes[..cut]), None, "cut at {cut}");
         }
         for position in 0..bytes.len() {
             for value in [0, 1, 3, 0x0F, 0x80, 0xFF] {
                 let mut changed = bytes.clone();
                 changed[position] = value;
-                if let Some(inflight) = Inflight::decode(&changed) {
+                if let Some(inflight) = InflightState::decode(&changed) {
                     let mut again = Vec::new();
                     inflight.encode(&mut again);
                     assert_eq!(again, changed, "byte {position} = {value}");
@@ -324,6 +333,6 @@ mod tests {
         twice.entries[1].id = 7;
         bytes.clear();
         twice.encode(&mut bytes);
-        assert_eq!(Inflight::decode(&bytes), None, "a packet identifier occurs twice");
+        assert_eq!(InflightState::decode(&bytes), None, "a packet identifier occurs twice");
     }
 }

@@ -22,11 +22,14 @@ use config::Zone;
 
 pub use ack_queue::AckTicket;
 pub use burst::{Burst, BurstLimits};
-pub use connect::{ClientCapabilities, Welcome, authenticate, check_connect, check_will, redirect, refuse};
+pub use connect::{
+    ClientCapabilities, ConnackParams, check_connect, check_will, redirect_client, refuse_connect,
+    send_auth_packet,
+};
 pub use encode_cache::EncodeCache;
-pub use inflight::{Entry, Inflight};
+pub use inflight::{InflightEntry, InflightState};
 pub use outgoing::{DeliveryOptions, DeliveryOutcome};
-pub use output_buffer::{Close, LARGE_PAYLOAD_BYTES, OutputBuffer};
+pub use output_buffer::{CloseCause, LARGE_PAYLOAD_BYTES, OutputBuffer};
 
 use crate::codec::property::on;
 use crate::codec::{PACKET_BYTES_MAX, Properties, Property};
@@ -35,8 +38,8 @@ use crate::packet::{
 };
 use crate::{Epoch, MessageRef, Now, QoS, Reason, Version, topic};
 use ack_queue::AckQueue;
-use incoming::{Incoming, Rejection};
-use outgoing::{AckOutcome, Outgoing};
+use incoming::{IncomingState, PublishRejection};
+use outgoing::{AckOutcome, OutgoingState};
 
 /// Returns the maximum size in bytes of a packet from the clients of a zone.
 pub fn packet_bytes_max(zone: &Zone) -> usize {
@@ -47,19 +50,19 @@ pub fn packet_bytes_max(zone: &Zone) -> usize {
 fn keep_alive_timeout_ms(connect: &Connect<'_>, zone: &Zone) -> u32 {
     // Clients before 5.0 cannot be told the keep-alive of the server.
     let server = zone.server_keepalive.filter(|_| connect.version.is_v5());
-    timeout_ms(server.unwrap_or(connect.keep_alive), zone)
+    keep_alive_to_timeout_ms(server.unwrap_or(connect.keep_alive), zone)
 }
 
-fn timeout_ms(keep_alive: u16, zone: &Zone) -> u32 {
+fn keep_alive_to_timeout_ms(keep_alive: u16, zone: &Zone) -> u32 {
     (f64::from(keep_alive) * 2000.0 * zone.keepalive_backoff) as u32
 }
 
 /// A PUBLISH that the session has accepted. The broker decides who receives it.
 #[derive(Clone, Debug)]
-pub struct Published<'p> {
+pub struct AcceptedPublish<'p> {
     /// Topic from the packet or from its alias.
     pub topic: Topic<'p>,
-    /// QoS of the message. That of the packet may be higher, see [`Session::serve_gateway`].
+    /// QoS of the message. The QoS of the PUBLISH packet may be higher, see [`Session::configure_for_gateway`].
     pub qos: QoS,
     /// True if the broker should retain the message.
     pub retain: bool,
@@ -69,13 +72,13 @@ pub struct Published<'p> {
     pub properties: Cow<'p, [u8]>,
     /// Lifetime in seconds.
     pub expiry: Option<u32>,
-    /// Any bytes.
+    /// Application payload, which may contain any bytes.
     pub payload: &'p [u8],
     /// Ticket for [`Session::acknowledge`].
     pub ticket: AckTicket,
 }
 
-impl<'p> Published<'p> {
+impl<'p> AcceptedPublish<'p> {
     /// Returns the message for the subscribers. `topic` includes the client's mountpoint.
     #[inline]
     pub fn message<'m>(&'m self, topic: &'m str, publisher: &'m [u8], created: Epoch) -> MessageRef<'m> {
@@ -114,15 +117,15 @@ impl std::ops::Deref for Topic<'_> {
 /// A request to the broker that results from a packet.
 #[derive(Clone, Debug)]
 pub enum Request<'p> {
-    /// Route the message, then call [`Session::acknowledge`]. If that has to wait, call [`Session::defer_ack`] now.
-    Publish(Published<'p>),
-    /// Respond with [`Session::suback`].
+    /// Route the message, then call [`Session::acknowledge`]. To acknowledge later, call [`Session::defer_ack`] now.
+    Publish(AcceptedPublish<'p>),
+    /// A SUBSCRIBE. Respond with [`Session::send_suback`].
     Subscribe(Subscribe<'p>),
-    /// Respond with [`Session::unsuback`].
+    /// An UNSUBSCRIBE. Respond with [`Session::send_unsuback`].
     Unsubscribe(Unsubscribe<'p>),
-    /// The client has received a message. There may be capacity in the window for another one.
+    /// The client has acknowledged a message, so the inflight window may have a free slot.
     Acked,
-    /// The acknowledgement has an unknown packet identifier. It only needs to be counted.
+    /// The client has acknowledged an unknown packet identifier. The broker only counts this in its metrics.
     Missed,
     /// The client disconnects.
     Disconnect {
@@ -133,13 +136,13 @@ pub enum Request<'p> {
     },
 }
 
-/// Settings that are needed for each packet.
+/// Settings and limits that the session needs for each packet.
 #[derive(Clone, Copy, Debug)]
-struct Rules {
+struct PacketLimits {
     version: Version,
     /// Highest QoS of messages from the client.
     qos_max: u8,
-    /// A message above `qos_max` is lowered instead of refused.
+    /// True if the QoS of a message above `qos_max` is downgraded. Otherwise such a message is refused.
     lowers_qos: bool,
     retain_available: bool,
     strict: bool,
@@ -149,14 +152,14 @@ struct Rules {
     topic_levels_max: Option<u16>,
     /// Maximum size in bytes of a packet to the client.
     client_packet_max: u32,
-    /// Receive Maximum of the client, which no new zone may exceed.
+    /// Receive Maximum of the client. The inflight window must not exceed it, even after the zone settings change.
     client_receive_max: u16,
     await_rel_timeout_ms: Option<NonZeroU64>,
 }
 
-impl Rules {
-    fn new(version: Version, zone: &Zone, client_packet_max: u32) -> Rules {
-        Rules {
+impl PacketLimits {
+    fn new(version: Version, zone: &Zone, client_packet_max: u32) -> PacketLimits {
+        PacketLimits {
             version,
             qos_max: zone.max_qos_allowed,
             lowers_qos: false,
@@ -172,10 +175,10 @@ impl Rules {
         }
     }
 
-    /// Checks a PUBLISH against the limits that the client was told in the CONNACK [MQTT-3.2.2-11] [MQTT-3.2.2-14]. Returns the
-    /// QoS of its message.
+    /// Checks the QoS and retain flag of a PUBLISH against the limits in the CONNACK [MQTT-3.2.2-11] [MQTT-3.2.2-14].
+    /// Returns the QoS of the resulting message.
     #[inline]
-    fn check_flags(&self, mut qos: QoS, retain: bool) -> Result<QoS, Reason> {
+    fn check_qos_and_retain(&self, mut qos: QoS, retain: bool) -> Result<QoS, Reason> {
         if qos as u8 > self.qos_max {
             qos = self.lowered_qos().ok_or(Reason::QosNotSupported)?;
         }
@@ -207,10 +210,10 @@ impl Rules {
 /// Checks a message of a client against the limits of its zone. Does not check the ACL.
 ///
 /// # Errors
-/// The reason code for the client.
+/// Returns the reason code for the client if the message violates a limit.
 pub fn check_publish(topic: &str, qos: QoS, retain: bool, zone: &Zone) -> Result<(), Reason> {
-    let rules = Rules::new(Version::V5, zone, PACKET_BYTES_MAX);
-    rules.check_flags(qos, retain)?;
+    let rules = PacketLimits::new(Version::V5, zone, PACKET_BYTES_MAX);
+    rules.check_qos_and_retain(qos, retain)?;
     if !topic::valid_name(topic, None) {
         return Err(Reason::TopicNameInvalid);
     }
@@ -220,7 +223,7 @@ pub fn check_publish(topic: &str, qos: QoS, retain: bool, zone: &Zone) -> Result
 /// The protocol state of one connected client.
 #[derive(Debug)]
 pub struct Session {
-    rules: Rules,
+    rules: PacketLimits,
     /// Milliseconds without a packet after which the connection is closed; 0: no limit.
     keep_alive_timeout_ms: u32,
     /// Session Expiry Interval of the CONNECT. If it is 0, a DISCONNECT must not set another value.
@@ -228,12 +231,12 @@ pub struct Session {
     last_packet_at: Now,
     /// Wall clock time at which the monotonic clock was 0.
     epoch_at_zero: Epoch,
-    incoming: Incoming,
-    outgoing: Outgoing,
+    incoming: IncomingState,
+    outgoing: OutgoingState,
     acks: AckQueue,
 }
 
-/// Returns the most QoS 1 and 2 messages that a connection has in flight.
+/// Returns the maximum number of QoS 1 and 2 messages in the inflight window of a connection.
 pub fn inflight_max(connect: &Connect<'_>, zone: &Zone) -> u16 {
     receive_max(connect).min(zone.max_inflight.unwrap_or(u16::MAX))
 }
@@ -244,9 +247,9 @@ fn receive_max(connect: &Connect<'_>) -> u16 {
 }
 
 impl Session {
-    /// Creates the state after a valid CONNECT. `inflight` has the unfinished messages of an earlier connection. Call
-    /// [`Session::resend`] after the CONNACK to send them again.
-    pub fn open(connect: &Connect<'_>, zone: &Zone, inflight: Inflight, now: Now) -> Session {
+    /// Creates the session state after a valid CONNECT. `inflight` has the unfinished messages of an earlier connection.
+    /// Call [`Session::resend_inflight`] after the CONNACK to send them again.
+    pub fn open(connect: &Connect<'_>, zone: &Zone, inflight: InflightState, now: Now) -> Session {
         let version = connect.version;
         let mut client_packet_max = PACKET_BYTES_MAX;
         let mut alias_max = 0;
@@ -257,10 +260,11 @@ impl Session {
                 _ => {}
             }
         }
-        let (outgoing, awaiting_rel) = Outgoing::resume(inflight, inflight_max(connect, zone), alias_max);
-        let rules = Rules {
+        let (outgoing, awaiting_rel) =
+            OutgoingState::resume(inflight, inflight_max(connect, zone), alias_max);
+        let rules = PacketLimits {
             client_receive_max: receive_max(connect),
-            ..Rules::new(version, zone, client_packet_max)
+            ..PacketLimits::new(version, zone, client_packet_max)
         };
         Session {
             rules,
@@ -268,15 +272,15 @@ impl Session {
             session_expiry: connect.session_expiry().unwrap_or(0),
             last_packet_at: now,
             epoch_at_zero: Epoch(0),
-            incoming: Incoming::new(zone.max_awaiting_rel, zone.max_topic_alias, awaiting_rel, now),
+            incoming: IncomingState::new(zone.max_awaiting_rel, zone.max_topic_alias, awaiting_rel, now),
             outgoing,
             acks: AckQueue::default(),
         }
     }
 
-    /// Makes this the session of a gateway's client. The gateway checks the keep-alive. With a `publish_qos` below 2, messages are
-    /// lowered to it and to the limit of the zone, and still get the acknowledgement of their packet.
-    pub fn serve_gateway(&mut self, publish_qos: u8) {
+    /// Configures the session for a gateway client; the gateway checks the keep-alive. If `publish_qos` is below 2, messages
+    /// are downgraded to that QoS and to the zone's limit, but are still acknowledged according to the QoS of their packet.
+    pub fn configure_for_gateway(&mut self, publish_qos: u8) {
         self.keep_alive_timeout_ms = 0;
         self.rules.lowers_qos = publish_qos < QoS::ExactlyOnce as u8;
         self.rules.qos_max = self.rules.qos_max.min(publish_qos);
@@ -284,7 +288,7 @@ impl Session {
 
     /// Returns the QoS of the message that a PUBLISH with this QoS becomes.
     pub fn message_qos(&self, qos: QoS) -> QoS {
-        self.rules.check_flags(qos, false).unwrap_or(qos)
+        self.rules.check_qos_and_retain(qos, false).unwrap_or(qos)
     }
 
     /// Sets the mountpoint, a prefix that the broker adds to the client's topics and filters. The session removes it
@@ -293,30 +297,41 @@ impl Session {
         self.outgoing.set_mountpoint(mountpoint);
     }
 
-    /// Returns the entry of the window with that packet identifier.
-    pub fn unacknowledged(&self, packet_id: u16) -> Option<&Entry> {
+    /// Returns the inflight entry with this packet identifier.
+    pub fn inflight_entry(&self, packet_id: u16) -> Option<&InflightEntry> {
         self.outgoing.entry(packet_id)
     }
 
     /// Replaces the keep-alive of the client, in seconds; 0 switches it off.
     pub fn set_keep_alive(&mut self, seconds: u16, zone: &Zone, now: Now) {
-        self.keep_alive_timeout_ms = timeout_ms(seconds, zone);
+        self.keep_alive_timeout_ms = keep_alive_to_timeout_ms(seconds, zone);
         self.last_packet_at = now;
     }
 
-    /// Changes from the limits of one zone to those of another, which must keep the values of the CONNACK: see
-    /// [`Zone::for_connection`]. A window above its new limit shrinks with the acknowledgements.
+    /// Applies the limits of a new zone, which must keep the values announced in the CONNACK: see [`Zone::for_connection`].
+    /// An inflight window above its new limit shrinks as acknowledgements arrive.
     pub fn change_zone(&mut self, before: &Zone, zone: &Zone, epoch: Epoch, out: &mut OutputBuffer) {
-        let Rules { version, is_resumed, client_packet_max, client_receive_max, qos_max, lowers_qos, .. } =
-            self.rules;
-        self.rules = Rules { is_resumed, client_receive_max, ..Rules::new(version, zone, client_packet_max) };
+        let PacketLimits {
+            version,
+            is_resumed,
+            client_packet_max,
+            client_receive_max,
+            qos_max,
+            lowers_qos,
+            ..
+        } = self.rules;
+        self.rules = PacketLimits {
+            is_resumed,
+            client_receive_max,
+            ..PacketLimits::new(version, zone, client_packet_max)
+        };
         if lowers_qos {
-            self.serve_gateway(qos_max);
+            self.configure_for_gateway(qos_max);
         }
         let factor = zone.keepalive_backoff / before.keepalive_backoff;
         self.keep_alive_timeout_ms = (f64::from(self.keep_alive_timeout_ms) * factor).round() as u32;
         self.outgoing.set_inflight_max(client_receive_max.min(zone.max_inflight.unwrap_or(u16::MAX)));
-        // Messages of an earlier connection go first into a larger window.
+        // If the inflight window has grown, fill it first with the unsent messages of an earlier connection.
         self.outgoing.resend_messages(self.capabilities(), epoch, out);
     }
 
@@ -337,7 +352,7 @@ impl Session {
                 return self.receive_publish(&publish, now, out).map(Request::Publish);
             }
             Packet::Ack(ack) => return self.receive_ack(&ack, now, out),
-            _ if out.closing().is_some() => return None,
+            _ if out.close_cause().is_some() => return None,
             _ => self.last_packet_at = now,
         }
         match packet {
@@ -357,7 +372,7 @@ impl Session {
             }
             Packet::Pingreq => self.send_packet(out, |bytes| Packet::Pingresp.encode(self.version(), bytes)),
             Packet::Disconnect(disconnect) => return self.receive_disconnect(&disconnect, out),
-            // A second CONNECT [MQTT-3.1.0-2], an AUTH although the CONNECT had no authentication method
+            // Protocol error: a second CONNECT [MQTT-3.1.0-2], an AUTH although the CONNECT had no authentication method
             // [MQTT-4.12.0-7], or a packet that only servers may send.
             _ => self.close(Reason::ProtocolError, out),
         }
@@ -372,18 +387,18 @@ impl Session {
         publish: &Publish<'p>,
         now: Now,
         out: &mut OutputBuffer,
-    ) -> Option<Published<'p>> {
-        if out.closing().is_some() {
+    ) -> Option<AcceptedPublish<'p>> {
+        if out.close_cause().is_some() {
             return None;
         }
         self.last_packet_at = now;
-        match self.incoming.publish(publish, &self.rules, &mut self.acks, now) {
+        match self.incoming.handle_publish(publish, &self.rules, &mut self.acks, now) {
             Ok(published) => return Some(published),
-            Err(Rejection::Duplicate(id)) => {
+            Err(PublishRejection::Duplicate(id)) => {
                 self.send_ack(Ack::new(AckKind::Pubrec, id, Reason::Success), out)
             }
-            Err(Rejection::DuplicatePending) => {}
-            Err(Rejection::Violation(reason)) => self.close(reason, out),
+            Err(PublishRejection::DuplicatePending) => {}
+            Err(PublishRejection::Violation(reason)) => self.close(reason, out),
         }
         None
     }
@@ -405,7 +420,7 @@ impl Session {
         now: Now,
         out: &mut OutputBuffer,
     ) -> Option<Request<'p>> {
-        if out.closing().is_some() {
+        if out.close_cause().is_some() {
             return None;
         }
         self.last_packet_at = now;
@@ -414,20 +429,20 @@ impl Session {
             AckKind::Pubrel => {
                 // After a reconnect the client may not know that the message was already released. This is not an error
                 // (§3.7.2.1).
-                let is_known = self.incoming.release(id);
+                let is_known = self.incoming.handle_pubrel(id);
                 let is_expected = is_known || self.rules.is_resumed;
                 let reason = if is_expected { Reason::Success } else { Reason::PacketIdNotFound };
                 self.send_ack(Ack::new(AckKind::Pubcomp, id, reason), out);
                 return (!is_known).then_some(Request::Missed);
             }
-            AckKind::Pubrec => match self.outgoing.pubrec(id, ack.reason) {
+            AckKind::Pubrec => match self.outgoing.handle_pubrec(id, ack.reason) {
                 AckOutcome::SendPubrel(reason) => {
                     self.send_ack(Ack::new(AckKind::Pubrel, id, reason), out);
                     return (reason != Reason::Success).then_some(Request::Missed);
                 }
                 outcome => outcome,
             },
-            AckKind::Puback | AckKind::Pubcomp => self.outgoing.complete(id, ack.kind),
+            AckKind::Puback | AckKind::Pubcomp => self.outgoing.handle_final_ack(id, ack.kind),
         };
         match outcome {
             AckOutcome::Completed => {
@@ -459,7 +474,7 @@ impl Session {
             self.close(Reason::ProtocolError, out);
             return None;
         };
-        out.close(Close::ByClient);
+        out.close(CloseCause::ByClient);
         // Only a normal DISCONNECT discards the will [MQTT-3.14.4-3].
         Some(Request::Disconnect { will: reason != Reason::Success, session_expiry })
     }
@@ -472,9 +487,9 @@ impl Session {
             // After an error the client sends no PUBREL and may reuse the packet identifier [MQTT-4.3.3-9]. In 3.x the
             // PUBREC cannot contain an error, so the client still sends a PUBREL.
             if kind == AckKind::Pubrec && reason.is_error() {
-                incoming.release(ticket.packet_id());
+                incoming.handle_pubrel(ticket.packet_id());
             }
-            let ack = Ack::new(kind, ticket.packet_id(), reason.or_unspecified(kind.on()));
+            let ack = Ack::new(kind, ticket.packet_id(), reason.or_unspecified(kind.packet_flag()));
             send_packet(rules, out, |bytes| ack.encode(rules.version, bytes));
         });
     }
@@ -490,7 +505,7 @@ impl Session {
     /// If the client sends the message again, it counts as a new one [MQTT-4.3.3-8].
     pub fn forget_publish(&mut self, ticket: AckTicket) {
         if ticket.kind() == Some(AckKind::Pubrec) {
-            self.incoming.release(ticket.packet_id());
+            self.incoming.handle_pubrel(ticket.packet_id());
         }
     }
 
@@ -500,10 +515,10 @@ impl Session {
         self.acks.defer(ticket);
     }
 
-    /// The same for a burst with QoS 1 of at most [`AckTicket::MESSAGES_MAX`] messages. `first` is the ticket of its first message.
-    /// Returns the ticket that acknowledges all.
-    pub fn defer_burst(&mut self, first: AckTicket, burst: &Burst<'_>) -> AckTicket {
-        self.acks.defer_all(first, burst.packet_ids().skip(1))
+    /// Like [`Session::defer_ack`], for a QoS 1 burst of at most [`AckTicket::MESSAGES_MAX`] messages. `first` is the ticket
+    /// of the first message. Returns one ticket that acknowledges the whole burst.
+    pub fn defer_burst_acks(&mut self, first: AckTicket, burst: &Burst<'_>) -> AckTicket {
+        self.acks.defer_batch(first, burst.packet_ids().skip(1))
     }
 
     /// Continues to wait for the acknowledgement of a PUBLISH from the previous connection. Returns its new ticket, or
@@ -513,7 +528,7 @@ impl Session {
         if previous.kind() != Some(AckKind::Pubrec) || !self.incoming.is_awaiting_rel(packet_id) {
             return None;
         }
-        let ticket = self.acks.issue(QoS::ExactlyOnce, packet_id);
+        let ticket = self.acks.issue_ticket(QoS::ExactlyOnce, packet_id);
         self.acks.defer(ticket);
         Some(ticket)
     }
@@ -524,29 +539,29 @@ impl Session {
     }
 
     /// Sends a SUBACK with a reason code for each filter, in order.
-    pub fn suback(&mut self, packet_id: u16, codes: &[u8], out: &mut OutputBuffer) {
+    pub fn send_suback(&mut self, packet_id: u16, codes: &[u8], out: &mut OutputBuffer) {
         let suback = Suback { packet_id, properties: Properties::NONE, codes };
         self.send_packet(out, |bytes| suback.encode(self.version(), bytes));
     }
 
     /// Sends an UNSUBACK with a reason code for each filter, in order.
-    pub fn unsuback(&mut self, packet_id: u16, codes: &[u8], out: &mut OutputBuffer) {
+    pub fn send_unsuback(&mut self, packet_id: u16, codes: &[u8], out: &mut OutputBuffer) {
         let unsuback = Unsuback { packet_id, properties: Properties::NONE, codes };
         self.send_packet(out, |bytes| unsuback.encode(self.version(), bytes));
     }
 
     /// Returns whether there is capacity in the window for a QoS 1 or 2 message.
-    pub fn has_capacity(&self) -> bool {
+    pub fn has_inflight_capacity(&self) -> bool {
         self.outgoing.has_capacity()
     }
 
     /// Returns the number of messages that the client has not acknowledged.
-    pub fn inflight(&self) -> usize {
-        self.outgoing.inflight()
+    pub fn inflight_count(&self) -> usize {
+        self.outgoing.inflight_count()
     }
 
     /// Returns the messages that the client has not acknowledged, in the order of sending.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub fn inflight_entries(&self) -> impl Iterator<Item = &InflightEntry> {
         self.outgoing.entries()
     }
 
@@ -566,13 +581,13 @@ impl Session {
     }
 
     /// Returns the number of QoS 2 messages from the client that wait for PUBREL.
-    pub fn awaiting_rel(&self) -> usize {
-        self.incoming.awaiting_rel()
+    pub fn awaiting_rel_count(&self) -> usize {
+        self.incoming.awaiting_rel_count()
     }
 
-    /// Sends unacknowledged messages of an earlier connection again [MQTT-4.4.0-1]. Messages that do not fit in the
-    /// window follow when the client acknowledges others. Call this once, after [`Session::connack`].
-    pub fn resend(&mut self, epoch: Epoch, out: &mut OutputBuffer) {
+    /// Sends unacknowledged messages of an earlier connection again [MQTT-4.4.0-1]. Messages that do not fit in the inflight
+    /// window follow when the client acknowledges others. Call this once, after [`Session::send_connack`].
+    pub fn resend_inflight(&mut self, epoch: Epoch, out: &mut OutputBuffer) {
         self.epoch_at_zero = Epoch(epoch.0.saturating_sub(self.last_packet_at.0));
         self.outgoing.resend_messages(self.capabilities(), epoch, out);
         self.outgoing.resend_pubrels(self.capabilities(), out);
@@ -583,26 +598,26 @@ impl Session {
         self.redirect(reason, None, out);
     }
 
-    /// Like [`Session::close`]. The DISCONNECT also has the Server Reference.
+    /// Like [`Session::close`], but the DISCONNECT also carries the Server Reference.
     pub fn redirect(&mut self, reason: Reason, reference: Option<&str>, out: &mut OutputBuffer) {
         if self.version().is_v5() {
             let reason = reason.or_unspecified(on::DISCONNECT);
             let bytes_max = self.rules.client_packet_max as usize;
-            let fits = connect::send_with_reference(reference, bytes_max, out, |properties, bytes| {
+            let fits = connect::send_with_server_reference(reference, bytes_max, out, |properties, bytes| {
                 Disconnect { reason, properties }.encode(self.version(), bytes);
             });
             if !fits {
-                out.close(Close::ByServer(Reason::PacketTooLarge));
+                out.close(CloseCause::ByServer(Reason::PacketTooLarge));
             }
         }
-        out.close(Close::ByServer(reason));
+        out.close(CloseCause::ByServer(reason));
     }
 
-    /// Returns the time for the next call of [`Session::expire`]: the end of the keep-alive or the timeout of a PUBREL,
-    /// whichever is first. Packets that arrive until then can postpone it.
-    pub fn wake_at(&self) -> Option<Now> {
+    /// Returns the time for the next call of [`Session::handle_timeouts`]: the keep-alive deadline or a PUBREL deadline,
+    /// whichever is first. Packets that arrive before then can postpone this time.
+    pub fn next_deadline(&self) -> Option<Now> {
         let keep_alive = self.keep_alive_deadline();
-        let pubrel = self.incoming.wake_at(self.rules.await_rel_timeout_ms);
+        let pubrel = self.incoming.next_pubrel_deadline(self.rules.await_rel_timeout_ms);
         match (keep_alive, pubrel) {
             (Some(a), Some(b)) => Some(a.min(b)),
             (a, b) => a.or(b),
@@ -622,7 +637,7 @@ impl Session {
 
     /// Closes the connection if the keep-alive has timed out [MQTT-3.1.2-22], and forgets QoS 2 messages whose PUBREL
     /// is overdue. It is harmless to call this too early.
-    pub fn expire(&mut self, now: Now, out: &mut OutputBuffer) {
+    pub fn handle_timeouts(&mut self, now: Now, out: &mut OutputBuffer) {
         self.incoming.expire(now, self.rules.await_rel_timeout_ms);
         self.outgoing.shrink();
         if self.keep_alive_deadline().is_some_and(|at| now >= at) {
@@ -631,13 +646,13 @@ impl Session {
     }
 
     /// Ends the connection and returns the state that the session keeps.
-    pub fn suspend(self) -> Inflight {
+    pub fn into_inflight_state(self) -> InflightState {
         let awaiting_rel = self.incoming.awaiting_rel_ids();
-        self.outgoing.suspend(awaiting_rel)
+        self.outgoing.into_inflight_state(awaiting_rel)
     }
 
     fn capabilities(&self) -> ClientCapabilities {
-        let Rules { version, client_packet_max: packet_bytes_max, .. } = self.rules;
+        let PacketLimits { version, client_packet_max: packet_bytes_max, .. } = self.rules;
         ClientCapabilities { version, packet_bytes_max }
     }
 
@@ -652,9 +667,9 @@ impl Session {
 
 /// Sends a packet, unless it is larger than the client accepts [MQTT-3.1.2-24]. In that case the connection is closed,
 /// because a client that cannot receive responses cannot be served.
-fn send_packet(rules: &Rules, out: &mut OutputBuffer, write: impl FnOnce(&mut Vec<u8>)) {
-    if !out.packet_within(rules.client_packet_max as usize, write) {
-        out.close(Close::ByServer(Reason::PacketTooLarge));
+fn send_packet(rules: &PacketLimits, out: &mut OutputBuffer, write: impl FnOnce(&mut Vec<u8>)) {
+    if !out.append_packet_within(rules.client_packet_max as usize, write) {
+        out.close(CloseCause::ByServer(Reason::PacketTooLarge));
     }
 }
 

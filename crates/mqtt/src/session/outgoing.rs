@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use super::alias::OutboundAliases;
 use super::encode_cache::EncodeCache;
-use super::inflight::{Entry, Inflight, SubscriptionIds};
+use super::inflight::{InflightEntry, InflightState, SubscriptionIds};
 use super::output_buffer::LARGE_PAYLOAD_BYTES;
 use super::{ClientCapabilities, OutputBuffer};
 use crate::packet::{Ack, AckKind, ForwardedPublish};
@@ -22,7 +22,7 @@ pub struct DeliveryOptions<'a> {
     pub retain: bool,
     /// Identifiers of all matching subscriptions, each from 1 to 268,435,455.
     pub subscription_ids: &'a [u32],
-    /// A value of the caller. It is kept with the message until the client acknowledges it.
+    /// Opaque value from the caller, which is kept with the message until the client acknowledges the message.
     pub tag: u32,
 }
 
@@ -33,7 +33,7 @@ pub enum DeliveryOutcome {
     Sent,
     /// The window is full and nothing was changed. Try again after [`super::Request::Acked`].
     WindowFull,
-    /// The message is larger than the client accepts, or than a packet can be. It is dropped as if it had been
+    /// The message exceeds the Maximum Packet Size of the client or of the protocol. It is dropped as if it had been
     /// delivered [MQTT-3.1.2-25].
     TooLarge,
     /// The message has expired [MQTT-3.3.2-5].
@@ -76,21 +76,21 @@ pub(super) enum AckOutcome {
 
 /// State of the messages to one client.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingState {
     /// Maximum number of messages in the window; not 0.
     inflight_max: u16,
     /// Last packet identifier that was used; 0 in a new session.
     last_id: u16,
-    /// `None` while the client is idle, to save memory.
-    window: Option<Box<Window>>,
+    /// The inflight window. `None` while the client is idle, to save memory.
+    window: Option<Box<InflightWindow>>,
     topic_rewrite: Option<Box<TopicRewrite>>,
 }
 
 /// Messages that the client has not acknowledged.
 #[derive(Debug)]
-struct Window {
+struct InflightWindow {
     /// Messages in the order of sending.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<InflightEntry>,
     /// True if the packet identifiers in `entries` are in ascending order, starting from the first one and wrapping
     /// around.
     is_sorted: bool,
@@ -99,15 +99,19 @@ struct Window {
     unsent: u16,
 }
 
-impl Outgoing {
+impl OutgoingState {
     /// Continues with the state of an earlier connection. Also returns the identifiers of QoS 2 messages from the
     /// client that wait for PUBREL.
-    pub(super) fn resume(inflight: Inflight, inflight_max: u16, alias_max: u16) -> (Outgoing, Vec<u16>) {
-        let Inflight { entries, awaiting_rel, last_id } = inflight;
-        let outgoing = Outgoing {
+    pub(super) fn resume(
+        inflight: InflightState,
+        inflight_max: u16,
+        alias_max: u16,
+    ) -> (OutgoingState, Vec<u16>) {
+        let InflightState { entries, awaiting_rel, last_id } = inflight;
+        let outgoing = OutgoingState {
             inflight_max: inflight_max.max(1),
             last_id,
-            window: (!entries.is_empty()).then(|| Box::new(Window::resume(entries))),
+            window: (!entries.is_empty()).then(|| Box::new(InflightWindow::resume(entries))),
             topic_rewrite: (alias_max > 0).then(|| TopicRewrite::new(alias_max)),
         };
         (outgoing, awaiting_rel)
@@ -152,7 +156,7 @@ impl Outgoing {
             subscription_ids: options.subscription_ids,
             alias: None,
         };
-        let bytes = packet.bytes(client.version);
+        let bytes = packet.encoded_len(client.version);
         if bytes > client.packet_bytes_max as usize || forwarded.topic.len() > usize::from(u16::MAX) {
             return DeliveryOutcome::TooLarge;
         }
@@ -174,7 +178,7 @@ impl Outgoing {
         DeliveryOutcome::Sent
     }
 
-    /// Sends the packet in `cache`, which must fit these options.
+    /// Sends the packet in `cache`, which must have been encoded for these options.
     #[inline(always)]
     pub(super) fn deliver_cached(
         &mut self,
@@ -199,11 +203,15 @@ impl Outgoing {
             cache.shared_message(message);
         }
         let (packet, packet_id_offset) = cache.packet();
-        out.repeat_packet(packet, id.map(|id| (packet_id_offset, id)), cache.message().filter(|_| is_large));
+        out.append_cached_packet(
+            packet,
+            id.map(|id| (packet_id_offset, id)),
+            cache.message().filter(|_| is_large),
+        );
         DeliveryOutcome::Sent
     }
 
-    /// Returns whether topics are changed for this client. If they are, it cannot use packets from the cache.
+    /// Returns whether a mountpoint or topic aliases change topics for this client, so that it cannot use cached packets.
     pub(super) fn rewrites_topics(&self) -> bool {
         self.topic_rewrite.is_some()
     }
@@ -219,7 +227,7 @@ impl Outgoing {
             return None;
         }
         let id = self.next_id();
-        let entry = Entry {
+        let entry = InflightEntry {
             id,
             qos: options.qos,
             retain: options.retain,
@@ -227,7 +235,7 @@ impl Outgoing {
             subscription_ids: SubscriptionIds::new(options.subscription_ids),
             tag: options.tag,
         };
-        self.window.get_or_insert_with(|| Box::new(Window::resume(VecDeque::new()))).push(entry);
+        self.window.get_or_insert_with(|| Box::new(InflightWindow::resume(VecDeque::new()))).push(entry);
         Some(id)
     }
 
@@ -244,8 +252,8 @@ impl Outgoing {
         epoch: Epoch,
         out: &mut OutputBuffer,
     ) {
-        // Nothing may follow a CONNACK that closes the connection.
-        let Some(window) = self.window.as_mut().filter(|_| out.closing().is_none()) else { return };
+        // Send nothing if the connection is closing: no packet may follow a CONNACK that closes it.
+        let Some(window) = self.window.as_mut().filter(|_| out.close_cause().is_none()) else { return };
         while window.unsent > 0
             && window.entries.len() - usize::from(window.unsent) < usize::from(self.inflight_max)
         {
@@ -259,9 +267,9 @@ impl Outgoing {
             let view = message.view();
             let view = self.topic_rewrite.as_ref().map_or(view, |rewrite| rewrite.apply(&view));
             // Expired messages are sent too, because their delivery has already started.
-            let packet = repeated(entry, &view, epoch);
-            if packet.bytes(client.version) > client.packet_bytes_max as usize {
-                // The client accepts only smaller packets than before.
+            let packet = retransmission_packet(entry, &view, epoch);
+            if packet.encoded_len(client.version) > client.packet_bytes_max as usize {
+                // Drop the message: the client's Maximum Packet Size is smaller than on the earlier connection.
                 window.entries.remove(position);
                 continue;
             }
@@ -269,15 +277,16 @@ impl Outgoing {
         }
     }
 
-    /// Sends each PUBREL that is behind messages which do not fit in the window. The limit holds only for PUBLISH
-    /// packets [MQTT-3.3.4-10].
+    /// Sends the PUBRELs that are queued behind messages which do not fit in the inflight window. The window limits only
+    /// PUBLISH packets [MQTT-3.3.4-10].
     pub(super) fn resend_pubrels(&mut self, client: ClientCapabilities, out: &mut OutputBuffer) {
-        let Some(window) = self.window.as_mut().filter(|window| window.unsent > 0 && out.closing().is_none())
+        let Some(window) =
+            self.window.as_mut().filter(|window| window.unsent > 0 && out.close_cause().is_none())
         else {
             return;
         };
         let unsent = window.entries.split_off(window.entries.len() - usize::from(window.unsent));
-        let (released, waiting): (Vec<Entry>, Vec<Entry>) =
+        let (released, waiting): (Vec<InflightEntry>, Vec<InflightEntry>) =
             unsent.into_iter().partition(|entry| entry.message.is_none());
         window.unsent -= released.len() as u16;
         released.iter().for_each(|entry| send_pubrel(entry.id, client, out));
@@ -286,7 +295,7 @@ impl Outgoing {
     }
 
     /// Handles a PUBACK or PUBCOMP, which completes an exchange.
-    pub(super) fn complete(&mut self, id: u16, kind: AckKind) -> AckOutcome {
+    pub(super) fn handle_final_ack(&mut self, id: u16, kind: AckKind) -> AckOutcome {
         let Some(window) = &mut self.window else { return AckOutcome::UnknownId };
         let Some(position) = window.find(id) else { return AckOutcome::UnknownId };
         let entry = &window.entries[position];
@@ -303,7 +312,7 @@ impl Outgoing {
     }
 
     /// Handles a PUBREC. The message can be discarded, but its packet identifier stays in use [MQTT-4.3.3-4].
-    pub(super) fn pubrec(&mut self, id: u16, reason: Reason) -> AckOutcome {
+    pub(super) fn handle_pubrec(&mut self, id: u16, reason: Reason) -> AckOutcome {
         let found =
             self.window.as_mut().and_then(|window| window.find(id).map(|position| (window, position)));
         match found {
@@ -326,21 +335,21 @@ impl Outgoing {
         }
     }
 
-    pub(super) fn entry(&self, id: u16) -> Option<&Entry> {
+    pub(super) fn entry(&self, id: u16) -> Option<&InflightEntry> {
         let window = self.window.as_ref()?;
         window.entries.get(window.find(id)?)
     }
 
     pub(super) fn has_capacity(&self) -> bool {
-        self.inflight() < usize::from(self.inflight_max)
+        self.inflight_count() < usize::from(self.inflight_max)
     }
 
     /// Returns the number of messages in the window.
-    pub(super) fn inflight(&self) -> usize {
+    pub(super) fn inflight_count(&self) -> usize {
         self.window.as_ref().map_or(0, |window| window.entries.len())
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = &InflightEntry> {
         self.window.iter().flat_map(|window| &window.entries)
     }
 
@@ -352,11 +361,11 @@ impl Outgoing {
         self.inflight_max
     }
 
-    pub(super) fn suspend(self, awaiting_rel: Vec<u16>) -> Inflight {
+    pub(super) fn into_inflight_state(self, awaiting_rel: Vec<u16>) -> InflightState {
         let mut entries = self.window.map(|window| window.entries).unwrap_or_default();
-        // The client may never come back, so free the memory that its longest burst needed.
+        // The client may never reconnect, so free the spare capacity of the queue.
         entries.shrink_to_fit();
-        Inflight { entries, awaiting_rel, last_id: self.last_id }
+        InflightState { entries, awaiting_rel, last_id: self.last_id }
     }
 
     /// Frees memory that an idle client does not need.
@@ -365,7 +374,7 @@ impl Outgoing {
     }
 
     #[cfg(test)]
-    pub(super) fn capacity(&self) -> usize {
+    pub(super) fn allocated_capacity(&self) -> usize {
         self.window.as_ref().map_or(0, |window| window.entries.capacity())
     }
 
@@ -375,7 +384,7 @@ impl Outgoing {
         self.last_id
     }
 
-    /// Goes to the next packet identifier, and returns whether it is free. Inlined, it would prepare for a long loop each time.
+    /// Advances to the next packet identifier and returns whether it is free. Inlining would add loop setup to every call.
     #[inline(never)]
     fn advance_id(&mut self) -> bool {
         self.last_id = self.last_id.checked_add(1).unwrap_or(1);
@@ -384,42 +393,43 @@ impl Outgoing {
 }
 
 impl super::Session {
-    /// Sets the packet identifier of the next message, for a caller that counts them. It must not be in use.
+    /// Sets the packet identifier of the next message, for a caller that assigns identifiers itself. `id` must not be in
+    /// use.
     pub fn set_next_packet_id(&mut self, id: u16) {
         self.outgoing.last_id = id.wrapping_sub(1);
     }
 
-    /// Sends a message of an earlier connection again, or its PUBREL, whether or not the window has capacity. Returns false if it is too
-    /// large for this connection.
-    pub fn repeat(&mut self, entry: Entry, epoch: Epoch, out: &mut OutputBuffer) -> bool {
-        let (client, Outgoing { window, topic_rewrite, .. }) = (self.capabilities(), &mut self.outgoing);
+    /// Retransmits a message of an earlier connection, or its PUBREL, even if the inflight window is full. Returns false if
+    /// the message is too large for this connection.
+    pub fn retransmit(&mut self, entry: InflightEntry, epoch: Epoch, out: &mut OutputBuffer) -> bool {
+        let (client, OutgoingState { window, topic_rewrite, .. }) = (self.capabilities(), &mut self.outgoing);
         match &entry.message {
-            _ if out.closing().is_some() => {}
+            _ if out.close_cause().is_some() => {}
             None => send_pubrel(entry.id, client, out),
             Some(message) => {
                 let view =
                     topic_rewrite.as_ref().map_or(message.view(), |rewrite| rewrite.apply(&message.view()));
-                let packet = repeated(&entry, &view, epoch);
-                if packet.bytes(client.version) > client.packet_bytes_max as usize {
+                let packet = retransmission_packet(&entry, &view, epoch);
+                if packet.encoded_len(client.version) > client.packet_bytes_max as usize {
                     return false;
                 }
                 send_publish(&packet, client.version, Some(message), out);
             }
         }
-        window.get_or_insert_with(|| Box::new(Window::resume(VecDeque::new()))).push(entry);
+        window.get_or_insert_with(|| Box::new(InflightWindow::resume(VecDeque::new()))).push(entry);
         true
     }
 }
 
-impl Window {
-    fn resume(entries: VecDeque<Entry>) -> Window {
+impl InflightWindow {
+    fn resume(entries: VecDeque<InflightEntry>) -> InflightWindow {
         let unsent = u16::try_from(entries.len()).unwrap_or(u16::MAX);
-        Window { is_sorted: is_sorted(&entries), entries, unsent }
+        InflightWindow { is_sorted: is_sorted(&entries), entries, unsent }
     }
 
-    fn push(&mut self, entry: Entry) {
+    fn push(&mut self, entry: InflightEntry) {
         if let (Some(first), Some(last)) = (self.entries.front(), self.entries.back()) {
-            self.is_sorted &= distance(first.id, last.id) < distance(first.id, entry.id);
+            self.is_sorted &= packet_id_distance(first.id, last.id) < packet_id_distance(first.id, entry.id);
         }
         self.entries.push_back(entry);
     }
@@ -436,8 +446,8 @@ impl Window {
         self.is_sorted |= self.entries.is_empty();
     }
 
-    /// Returns the index of a message. Clients usually acknowledge the oldest message first. All other searches are
-    /// fast too, even in the largest window.
+    /// Returns the index of the message with this packet identifier. The common case, the oldest message, is checked first.
+    /// Other lookups are also fast, even in the largest window.
     #[inline(always)]
     fn find(&self, id: u16) -> Option<usize> {
         let first = self.entries.front()?.id;
@@ -445,23 +455,27 @@ impl Window {
             return Some(0);
         }
         if self.is_sorted {
-            let wanted = distance(first, id);
-            // A new packet identifier usually comes after all those in use.
-            if self.entries.back().is_some_and(|last| distance(first, last.id) < wanted) {
+            let wanted = packet_id_distance(first, id);
+            // Fast path: a newly assigned packet identifier is usually higher than all identifiers in use.
+            if self.entries.back().is_some_and(|last| packet_id_distance(first, last.id) < wanted) {
                 return None;
             }
             // Identifiers are consecutive unless the client has acknowledged messages out of order.
             if self.entries.get(wanted.into()).is_some_and(|entry| entry.id == id) {
                 return Some(wanted.into());
             }
-            return self.entries.binary_search_by_key(&wanted, |e| distance(first, e.id)).ok();
+            return self.entries.binary_search_by_key(&wanted, |e| packet_id_distance(first, e.id)).ok();
         }
         self.entries.iter().position(|e| e.id == id)
     }
 }
 
-/// The PUBLISH with which a message is sent again.
-fn repeated<'a>(entry: &'a Entry, message: &'a MessageRef<'a>, epoch: Epoch) -> ForwardedPublish<'a> {
+/// Builds the PUBLISH, with DUP set, that retransmits a message.
+fn retransmission_packet<'a>(
+    entry: &'a InflightEntry,
+    message: &'a MessageRef<'a>,
+    epoch: Epoch,
+) -> ForwardedPublish<'a> {
     ForwardedPublish {
         message,
         dup: true,
@@ -476,7 +490,7 @@ fn repeated<'a>(entry: &'a Entry, message: &'a MessageRef<'a>, epoch: Epoch) -> 
 
 fn send_pubrel(id: u16, client: ClientCapabilities, out: &mut OutputBuffer) {
     let pubrel = Ack::new(AckKind::Pubrel, id, Reason::Success);
-    out.packet(|bytes| pubrel.encode(client.version, bytes));
+    out.append_packet(|bytes| pubrel.encode(client.version, bytes));
 }
 
 fn send_publish(
@@ -485,15 +499,15 @@ fn send_publish(
     shared: Option<&Message>,
     out: &mut OutputBuffer,
 ) {
-    out.publish(|bytes| packet.encode_head(version, bytes), packet.message.payload, shared);
+    out.append_publish(|bytes| packet.encode_head(version, bytes), packet.message.payload, shared);
 }
 
 /// Returns the distance from `first` to `id`, wrapping around.
-fn distance(first: u16, id: u16) -> u16 {
+fn packet_id_distance(first: u16, id: u16) -> u16 {
     id.wrapping_sub(first)
 }
 
-fn is_sorted(entries: &VecDeque<Entry>) -> bool {
+fn is_sorted(entries: &VecDeque<InflightEntry>) -> bool {
     let Some(first) = entries.front() else { return true };
-    entries.iter().map(|e| distance(first.id, e.id)).is_sorted_by(|a, b| a < b)
+    entries.iter().map(|e| packet_id_distance(first.id, e.id)).is_sorted_by(|a, b| a < b)
 }

@@ -6,7 +6,7 @@ use std::io::IoSlice;
 
 use crate::{Message, Reason};
 
-/// Payloads of at least this size are referenced. Smaller ones are copied, which costs less than writing another slice.
+/// Minimum size of a payload that is held by reference. Copying a smaller payload is cheaper than writing another slice.
 pub const LARGE_PAYLOAD_BYTES: usize = 1024;
 
 /// Number of written bytes that may remain at the start of the buffer before it is compacted.
@@ -17,16 +17,16 @@ const WRITTEN_BYTES_MAX: usize = 16 << 10;
 pub struct OutputBuffer {
     /// All bytes except large payloads, in order.
     small: Vec<u8>,
-    /// Number of bytes at the start of `small` that are already written. They are removed before they are half of many.
+    /// Number of bytes at the start of `small` that are already written. Compaction removes them once they are many.
     written: u32,
     large: Option<Box<LargePayloads>>,
-    close: Option<Close>,
+    close: Option<CloseCause>,
 }
 
 /// Large payloads in the order of sending.
 #[derive(Debug, Default)]
 struct LargePayloads {
-    /// Each message with its position: the payload is written before the byte of `small` at this index.
+    /// Messages with their positions in `small`: each payload is written just before the byte at its position.
     payloads: VecDeque<(usize, Message)>,
     /// Number of bytes of the first payload that are already written.
     written: usize,
@@ -36,7 +36,7 @@ struct LargePayloads {
 
 /// The cause for closing a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Close {
+pub enum CloseCause {
     /// The client has sent a DISCONNECT.
     ByClient,
     /// The server closes the connection.
@@ -45,12 +45,16 @@ pub enum Close {
 
 impl OutputBuffer {
     /// Appends a packet that `write` encodes. Does nothing after [`OutputBuffer::close`].
-    pub fn packet(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        self.packet_within(usize::MAX, write);
+    pub fn append_packet(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        self.append_packet_within(usize::MAX, write);
     }
 
     /// Appends a packet of at most `bytes_max` bytes. Returns false if it is larger, and then appends nothing.
-    pub(super) fn packet_within(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+    pub(super) fn append_packet_within(
+        &mut self,
+        bytes_max: usize,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> bool {
         if self.close.is_some() {
             return true;
         }
@@ -66,7 +70,7 @@ impl OutputBuffer {
 
     /// Appends a PUBLISH. `head` encodes everything before the payload. A large payload is referenced if `message`
     /// contains it.
-    pub(super) fn publish(
+    pub(super) fn append_publish(
         &mut self,
         head: impl FnOnce(&mut Vec<u8>),
         payload: &[u8],
@@ -85,7 +89,12 @@ impl OutputBuffer {
     /// Appends a cached packet. `id` is the packet identifier and its position in the packet. `large` has the payload
     /// if it is not part of `packet`.
     #[inline(always)]
-    pub(super) fn repeat_packet(&mut self, packet: &[u8], id: Option<(usize, u16)>, large: Option<&Message>) {
+    pub(super) fn append_cached_packet(
+        &mut self,
+        packet: &[u8],
+        id: Option<(usize, u16)>,
+        large: Option<&Message>,
+    ) {
         if self.close.is_some() {
             return;
         }
@@ -101,7 +110,7 @@ impl OutputBuffer {
         }
     }
 
-    /// Appends packets by reference. They are the payload of `packets`.
+    /// Appends by reference the encoded packets that are stored as the payload of `packets`.
     pub(super) fn append_shared(&mut self, packets: &Message) {
         if self.close.is_none() {
             self.push_payload(packets);
@@ -116,13 +125,13 @@ impl OutputBuffer {
         large.unwritten += message.payload().len();
     }
 
-    /// Closes the connection after all bytes are written. If this is called more than once, the first cause counts.
-    pub fn close(&mut self, close: Close) {
+    /// Marks the connection to be closed after all bytes are written. If called more than once, the first cause is kept.
+    pub fn close(&mut self, close: CloseCause) {
         self.close.get_or_insert(close);
     }
 
     /// Returns the cause if the connection has to be closed after all bytes are written.
-    pub fn closing(&self) -> Option<Close> {
+    pub fn close_cause(&self) -> Option<CloseCause> {
         self.close
     }
 
@@ -133,18 +142,18 @@ impl OutputBuffer {
 
     /// Returns the number of bytes that are not written yet.
     pub fn len(&self) -> usize {
-        self.small_len() + self.large.as_ref().map_or(0, |large| large.unwritten)
+        self.len_without_large_payloads() + self.large.as_ref().map_or(0, |large| large.unwritten)
     }
 
-    /// Returns the number of unwritten bytes without large payloads.
-    pub fn small_len(&self) -> usize {
+    /// Returns the number of unwritten bytes, excluding large payloads.
+    pub fn len_without_large_payloads(&self) -> usize {
         self.small.len() - self.written as usize
     }
 
-    /// Fills `pieces` with the next bytes to write, at most `left`. Returns the number of slices; none of them is empty.
-    pub fn pieces<'a>(&'a self, pieces: &mut [IoSlice<'a>], mut left: usize) -> usize {
+    /// Fills `pieces` with the next unwritten data, at most `left` bytes. Returns the number of slices; no slice is empty.
+    pub fn fill_io_slices<'a>(&'a self, pieces: &mut [IoSlice<'a>], mut left: usize) -> usize {
         let mut count = 0;
-        for (slot, bytes) in pieces.iter_mut().zip(self.unwritten()) {
+        for (slot, bytes) in pieces.iter_mut().zip(self.unwritten_slices()) {
             if left == 0 {
                 break;
             }
@@ -156,7 +165,7 @@ impl OutputBuffer {
     }
 
     /// Iterates over all unwritten bytes. No slice is empty.
-    pub fn unwritten(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn unwritten_slices(&self) -> impl Iterator<Item = &[u8]> {
         let mut from = self.written as usize;
         let mut skip = self.large.as_ref().map_or(0, |l| l.written);
         let payloads = self.large.iter().flat_map(|l| l.payloads.iter());
@@ -216,14 +225,14 @@ impl OutputBuffer {
         self.written = 0;
     }
 
-    /// Provides an empty buffer, so that a busy connection does not allocate one in each turn.
+    /// Lends an empty buffer to the connection, so that a busy connection does not allocate in each event loop iteration.
     pub fn lend_buffer(&mut self, buffer: Vec<u8>) {
         if self.small.capacity() == 0 {
             self.small = buffer;
         }
     }
 
-    /// Takes the buffer back after all bytes are written. It is returned empty.
+    /// Takes the lent buffer back after all bytes are written, and returns it empty.
     pub fn reclaim_buffer(&mut self) -> Vec<u8> {
         let mut buffer = std::mem::take(&mut self.small);
         self.written = 0;
@@ -233,14 +242,14 @@ impl OutputBuffer {
     }
 
     /// Returns the unwritten bytes if they are contiguous.
-    pub fn single_piece(&self) -> Option<&[u8]> {
+    pub fn as_contiguous_slice(&self) -> Option<&[u8]> {
         self.large.is_none().then(|| &self.small[self.written as usize..])
     }
 
     /// Takes all unwritten bytes as a copy. Intended for tests and simulated networks.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         let mut all = Vec::with_capacity(self.len());
-        for piece in self.unwritten() {
+        for piece in self.unwritten_slices() {
             all.extend_from_slice(piece);
         }
         self.advance(all.len());
@@ -271,8 +280,8 @@ mod tests {
     fn mixed(out: &mut OutputBuffer, expected: &mut Vec<u8>, rounds: usize) {
         for round in 0..rounds {
             let payload = vec![round as u8; if round % 3 == 1 { 2000 } else { 20 }];
-            out.packet(|bytes| bytes.extend_from_slice(b"ack"));
-            out.publish(|bytes| bytes.extend_from_slice(b"head"), &payload, Some(&message(&payload)));
+            out.append_packet(|bytes| bytes.extend_from_slice(b"ack"));
+            out.append_publish(|bytes| bytes.extend_from_slice(b"head"), &payload, Some(&message(&payload)));
             expected.extend_from_slice(b"ackhead");
             expected.extend_from_slice(&payload);
         }
@@ -286,7 +295,7 @@ mod tests {
             assert_eq!(out.len(), expected.len());
             while !out.is_empty() {
                 let mut pieces = [IoSlice::new(&[]); 5];
-                let count = out.pieces(&mut pieces, step);
+                let count = out.fill_io_slices(&mut pieces, step);
                 assert!(count > 0 && pieces[..count].iter().all(|p| !p.is_empty()));
                 let before = got.len();
                 got.extend(pieces[..count].iter().flat_map(|p| p.iter().copied()));
@@ -305,7 +314,7 @@ mod tests {
     fn written_bytes_do_not_accumulate_for_a_slow_client() {
         let mut out = OutputBuffer::default();
         for _ in 0..10_000 {
-            out.packet(|bytes| bytes.extend_from_slice(&[0; 100]));
+            out.append_packet(|bytes| bytes.extend_from_slice(&[0; 100]));
             if out.len() > 1000 {
                 out.advance(100);
             }
@@ -316,22 +325,22 @@ mod tests {
     #[test]
     fn packets_after_the_close_and_packets_that_are_too_large_are_not_appended() {
         let mut out = OutputBuffer::default();
-        assert!(!out.packet_within(2, |bytes| bytes.extend_from_slice(b"abc")));
+        assert!(!out.append_packet_within(2, |bytes| bytes.extend_from_slice(b"abc")));
         assert!(out.is_empty());
-        out.packet(|bytes| bytes.extend_from_slice(b"abc"));
-        out.close(Close::ByServer(Reason::ProtocolError));
-        out.close(Close::ByClient);
-        out.packet(|bytes| bytes.extend_from_slice(b"late"));
-        assert_eq!(out.single_piece(), Some(&b"abc"[..]));
+        out.append_packet(|bytes| bytes.extend_from_slice(b"abc"));
+        out.close(CloseCause::ByServer(Reason::ProtocolError));
+        out.close(CloseCause::ByClient);
+        out.append_packet(|bytes| bytes.extend_from_slice(b"late"));
+        assert_eq!(out.as_contiguous_slice(), Some(&b"abc"[..]));
         assert_eq!(out.take_bytes(), b"abc");
-        assert_eq!(out.closing(), Some(Close::ByServer(Reason::ProtocolError)));
+        assert_eq!(out.close_cause(), Some(CloseCause::ByServer(Reason::ProtocolError)));
     }
 
     #[test]
     fn a_reclaimed_buffer_is_empty_and_keeps_its_capacity() {
         let mut out = OutputBuffer::default();
         out.lend_buffer(Vec::with_capacity(500));
-        out.packet(|bytes| bytes.extend_from_slice(b"abc"));
+        out.append_packet(|bytes| bytes.extend_from_slice(b"abc"));
         let buffer = out.reclaim_buffer();
         assert_eq!((buffer.len(), buffer.capacity(), out.len()), (0, 500, 0));
     }

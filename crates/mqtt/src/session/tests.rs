@@ -76,10 +76,10 @@ struct TestClient {
 
 impl TestClient {
     fn new(version: Version, list: &[Property<'_>], zone: &Zone) -> TestClient {
-        TestClient::resumed(version, list, zone, Inflight::default())
+        TestClient::resumed(version, list, zone, InflightState::default())
     }
 
-    fn resumed(version: Version, list: &[Property<'_>], zone: &Zone, inflight: Inflight) -> TestClient {
+    fn resumed(version: Version, list: &[Property<'_>], zone: &Zone, inflight: InflightState) -> TestClient {
         let session = Session::open(&connect(version, list), zone, inflight, Now(0));
         TestClient {
             session,
@@ -108,11 +108,11 @@ impl TestClient {
             }
             Some(Request::Subscribe(s)) => {
                 let codes: Vec<u8> = s.filters().map(|f| f.options.qos as u8).collect();
-                self.session.suback(s.packet_id, &codes, &mut self.out);
+                self.session.send_suback(s.packet_id, &codes, &mut self.out);
             }
             Some(Request::Unsubscribe(u)) => {
                 let codes = vec![0; u.filters().count()];
-                self.session.unsuback(u.packet_id, &codes, &mut self.out);
+                self.session.send_unsuback(u.packet_id, &codes, &mut self.out);
             }
             Some(Request::Acked) => lines.push("acked".into()),
             Some(Request::Missed) => self.unknown_acks += 1,
@@ -153,10 +153,10 @@ impl TestClient {
     /// Returns the packets to the client as text.
     fn output(&mut self) -> Vec<String> {
         let mut lines = describe(self.session.version(), &self.out.take_bytes());
-        if let Some(close) = self.out.closing() {
+        if let Some(close) = self.out.close_cause() {
             lines.push(match close {
-                Close::ByClient => "closed by client".into(),
-                Close::ByServer(reason) => format!("closed {}", reason.name()),
+                CloseCause::ByClient => "closed by client".into(),
+                CloseCause::ByServer(reason) => format!("closed {}", reason.name()),
             });
         }
         lines
@@ -210,7 +210,7 @@ fn messages_from_a_client_are_accepted_and_acknowledged_according_to_their_qos()
         );
         assert_eq!(client.publish(2, 8, "a"), ["route a q2 8", "Pubrec 8"]);
         assert_eq!(client.publish(2, 8, "a"), ["Pubrec 8"], "a QoS 2 message is accepted once");
-        assert_eq!(client.session.awaiting_rel(), 1);
+        assert_eq!(client.session.awaiting_rel_count(), 1);
         assert_eq!(client.ack(AckKind::Pubrel, 8), ["Pubcomp 8"]);
         let unknown = if version.is_v5() { "Pubcomp 8 packet_identifier_not_found" } else { "Pubcomp 8" };
         assert_eq!(client.ack(AckKind::Pubrel, 8), [unknown]);
@@ -248,7 +248,7 @@ fn a_refused_qos_2_message_frees_its_packet_identifier() {
         client.publish(2, 1, "a");
         client.session.acknowledge(client.tickets[0], Reason::NotAuthorized, &mut client.out);
         assert_eq!(client.output(), [answer]);
-        assert_eq!(client.session.awaiting_rel(), 0);
+        assert_eq!(client.session.awaiting_rel_count(), 0);
         client.acks_at_once = true;
         assert_eq!(client.publish(2, 1, "a"), ["route a q2 1", "Pubrec 1"]);
     }
@@ -260,7 +260,7 @@ fn a_qos_2_message_that_closed_the_connection_counts_as_new_when_it_is_sent_agai
     client.acks_at_once = false;
     client.publish(2, 1, "a");
     client.session.forget_publish(client.tickets[0]);
-    assert_eq!(client.session.awaiting_rel(), 0);
+    assert_eq!(client.session.awaiting_rel_count(), 0);
 }
 
 /// [MQTT-3.3.4-7] [MQTT-4.9.0-2]
@@ -312,11 +312,11 @@ fn a_qos_2_message_without_pubrel_is_forgotten_after_a_timeout() {
     };
     let mut client = TestClient::new(V5, &[], &zone);
     client.publish(2, 1, "a");
-    assert_eq!(client.session.wake_at(), Some(Now(500)));
-    client.session.expire(Now(499), &mut client.out);
-    assert_eq!(client.session.awaiting_rel(), 1);
-    client.session.expire(Now(500), &mut client.out);
-    assert_eq!((client.session.awaiting_rel(), client.session.wake_at()), (0, Some(Now(15_000))));
+    assert_eq!(client.session.next_deadline(), Some(Now(500)));
+    client.session.handle_timeouts(Now(499), &mut client.out);
+    assert_eq!(client.session.awaiting_rel_count(), 1);
+    client.session.handle_timeouts(Now(500), &mut client.out);
+    assert_eq!((client.session.awaiting_rel_count(), client.session.next_deadline()), (0, Some(Now(15_000))));
     client.publish(2, 2, "a");
     client.now = Now(500);
     assert_eq!(client.publish(2, 3, "a"), ["route a q2 3", "Pubrec 3"], "an overdue message makes room");
@@ -429,10 +429,10 @@ fn a_repeated_pubrel_is_no_error_in_a_resumed_session() {
     for (present, expected) in [(false, "Pubcomp 9 packet_identifier_not_found"), (true, "Pubcomp 9")] {
         let mut client = TestClient::new(V5, &[], &Zone::default());
         let connect = connect(V5, &[]);
-        client.session.connack(
+        client.session.send_connack(
             &connect,
             &Zone::default(),
-            Welcome { session_present: present, ..Welcome::default() },
+            ConnackParams { session_present: present, ..ConnackParams::default() },
             &mut client.out,
         );
         client.output();
@@ -448,7 +448,7 @@ fn only_strict_zones_refuse_control_characters() {
         for text in ["a\u{1}", "a\u{7f}", "a\u{9f}", "a\u{fdd0}", "a\u{1ffff}"] {
             let filters = [packet::SubscribeFilter { filter: text, options: Default::default() }];
             let mut bytes = Vec::new();
-            Subscribe::encode_for(V5, 9, Properties::NONE, &filters, &mut bytes);
+            Subscribe::encode_with_filters(V5, 9, Properties::NONE, &filters, &mut bytes);
             let whole = frame(&bytes, 1000).unwrap().unwrap();
             let mut client = TestClient::new(V5, &[], &zone);
             let lines = client.send(Packet::decode(V5, &whole).unwrap());
@@ -473,11 +473,11 @@ fn pings_and_subscriptions_are_answered() {
             options: packet::SubscriptionOptions { qos: QoS::from_bits(qos).unwrap(), ..Default::default() },
         };
         let filters = [filter("a", 2), filter("$share/g/+/#", 1)];
-        Subscribe::encode_for(version, 9, Properties::NONE, &filters, &mut bytes);
+        Subscribe::encode_with_filters(version, 9, Properties::NONE, &filters, &mut bytes);
         let whole = frame(&bytes, 1000).unwrap().unwrap();
         assert_eq!(client.send(Packet::decode(version, &whole).unwrap()), ["SUBACK 9 [2, 1]"]);
         let mut bytes = Vec::new();
-        Unsubscribe::encode_for(version, 10, &["a", "b"], &mut bytes);
+        Unsubscribe::encode_with_filters(version, 10, &["a", "b"], &mut bytes);
         let whole = frame(&bytes, 1000).unwrap().unwrap();
         let expected = if version.is_v5() { "UNSUBACK 10 [0, 0]" } else { "UNSUBACK 10 []" };
         assert_eq!(client.send(Packet::decode(version, &whole).unwrap()), [expected]);
@@ -496,12 +496,12 @@ fn an_invalid_filter_closes_the_connection() {
             expected.drain(..usize::from(!version.is_v5()));
             let mut bytes = Vec::new();
             let filters = [packet::SubscribeFilter { filter, options: Default::default() }];
-            Subscribe::encode_for(version, 9, Properties::NONE, &filters, &mut bytes);
+            Subscribe::encode_with_filters(version, 9, Properties::NONE, &filters, &mut bytes);
             let whole = frame(&bytes, 1000).unwrap().unwrap();
             let mut client = TestClient::new(version, &[], &Zone::default());
             assert_eq!(client.send(Packet::decode(version, &whole).unwrap()), expected, "{filter}");
             let mut bytes = Vec::new();
-            Unsubscribe::encode_for(version, 9, &[filter], &mut bytes);
+            Unsubscribe::encode_with_filters(version, 9, &[filter], &mut bytes);
             let whole = frame(&bytes, 1000).unwrap().unwrap();
             let mut client = TestClient::new(version, &[], &Zone::default());
             assert_eq!(client.send(Packet::decode(version, &whole).unwrap()), expected, "{filter}");
@@ -513,12 +513,12 @@ fn an_invalid_filter_closes_the_connection() {
 #[test]
 fn a_client_is_disconnected_after_one_and_a_half_keep_alives_without_a_packet() {
     let mut client = TestClient::new(V5, &[], &Zone::default());
-    assert_eq!(client.session.wake_at(), Some(Now(15_000)));
+    assert_eq!(client.session.next_deadline(), Some(Now(15_000)));
     client.now = Now(10_000);
     client.send(Packet::Pingreq);
-    client.session.expire(Now(24_999), &mut client.out);
+    client.session.handle_timeouts(Now(24_999), &mut client.out);
     assert_eq!(client.output(), NOTHING);
-    client.session.expire(Now(25_000), &mut client.out);
+    client.session.handle_timeouts(Now(25_000), &mut client.out);
     assert_eq!(client.output(), ["DISCONNECT keepalive_timeout", "closed keepalive_timeout"]);
     assert_eq!(
         client.send(Packet::Pingreq),
@@ -531,11 +531,11 @@ fn a_client_is_disconnected_after_one_and_a_half_keep_alives_without_a_packet() 
 #[test]
 fn the_server_keep_alive_replaces_that_of_5_0_clients_only() {
     let zone = Zone { server_keepalive: Some(100), keepalive_backoff: 1.0, ..Zone::default() };
-    assert_eq!(TestClient::new(V5, &[], &zone).session.wake_at(), Some(Now(200_000)));
-    assert_eq!(TestClient::new(V311, &[], &zone).session.wake_at(), Some(Now(20_000)));
+    assert_eq!(TestClient::new(V5, &[], &zone).session.next_deadline(), Some(Now(200_000)));
+    assert_eq!(TestClient::new(V311, &[], &zone).session.next_deadline(), Some(Now(20_000)));
     let never = Connect { keep_alive: 0, ..connect(V311, &[]) };
-    let session = Session::open(&never, &Zone::default(), Inflight::default(), Now(0));
-    assert_eq!(session.wake_at(), None);
+    let session = Session::open(&never, &Zone::default(), InflightState::default(), Now(0));
+    assert_eq!(session.next_deadline(), None);
 }
 
 /// [MQTT-3.14.4-3] [MQTT-3.1.2-10], [MQTT-3.14.4-3] (3.1.1)

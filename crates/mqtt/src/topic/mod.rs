@@ -111,8 +111,9 @@ pub fn has_wildcard(text: &str) -> bool {
 
 /// Returns whether `bytes` contains one of the ASCII characters in `sought`.
 ///
-/// Every topic of a message is checked here. Most topics are too short for the standard library's search to be fast, so
-/// this skips eight bytes at a time while all are above the sought ones, as letters, digits and `/` are.
+/// The topic of every message is checked here. Most topics are too short for the standard library's search to be fast, so
+/// this function skips eight bytes at a time while all eight are greater than the sought bytes, as letters, digits and `/`
+/// are.
 #[inline(always)]
 pub(crate) fn contains_any<const N: usize>(bytes: &[u8], sought: [u8; N]) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;

@@ -1,34 +1,34 @@
-//! The associations whose handshake is complete. Only an authentic record or another complete handshake changes one.
+//! The DTLS associations whose handshake is complete. Only an authentic record or a new complete handshake changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::engine::{Engine, Opened};
+use super::engine::{DecryptOutcome, Engine};
 use super::eviction::EvictionOrder;
 use super::output::{AssociationId, Device, Event, Output};
-use super::record::{ALERT, APPLICATION_DATA, Hello, Record};
-use super::roaming::Roaming;
-use crate::tls::weak::Weaknesses;
+use super::record::{ALERT, APPLICATION_DATA, ClientHello, Record};
+use super::roaming::RoamingIndex;
+use crate::tls::weak::TlsWeaknesses;
 use crate::udp::Path;
 
-/// The most associations of each [`Standing`], and the milliseconds for which they may be silent.
-pub(super) const STRANGERS_MAX: usize = 2048;
-pub(super) const STRANGER_MS: u64 = 10 * 60_000;
+/// Maximum number of associations in each [`EvictionClass`], and their idle timeouts in milliseconds.
+pub(super) const UNVERIFIED_MAX: usize = 2048;
+pub(super) const UNVERIFIED_MS: u64 = 10 * 60_000;
 const KNOWN_MAX: usize = 65_536;
 pub(super) const KNOWN_MS: u64 = 48 * 3_600_000;
-/// Most associations that expire in one turn.
+/// Maximum number of associations that expire in one call of `expire`.
 const EXPIRING_MAX: usize = 512;
-/// Most associations on one path. A NAT gives a device the port that a silent one had. The silent one stays, as the address of a
-/// record proves nothing.
+/// Maximum number of associations on one path. A NAT may give a device the port of an idle device. The idle device's
+/// association stays, because the source address of a record proves nothing.
 const SHARING_MAX: usize = 4;
 
-/// The claim of an association to stay.
+/// Decides how long an idle association is kept, and which associations may evict it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// Nobody has logged in over it, or its device has left it.
-    Stranger,
-    /// Its sessions have ended. Strangers do not evict it.
+pub enum EvictionClass {
+    /// No client has authenticated over the association, or its device has left it.
+    Unverified,
+    /// The sessions of the association have ended. Unauthenticated clients cannot evict it.
     Known,
-    /// It has a session, and is never evicted.
+    /// The association has a session, and is never evicted.
     InUse,
 }
 
@@ -36,18 +36,18 @@ pub(super) struct Association {
     device: Device,
     pub engine: Engine,
     pub path: Path,
-    standing: Standing,
-    /// The random of its ClientHello.
+    standing: EvictionClass,
+    /// The `random` field of the ClientHello that began the association.
     random: [u8; 32],
-    /// One more than the highest sequence number of its data.
+    /// The next expected sequence number: one more than the highest in the data records received.
     next: u64,
 }
 
 pub(super) struct Associations {
     all: BTreeMap<AssociationId, Association>,
     by_path: BTreeSet<(Path, AssociationId)>,
-    roaming: Roaming,
-    strangers: EvictionOrder<AssociationId>,
+    roaming: RoamingIndex,
+    unverified: EvictionOrder<AssociationId>,
     known: EvictionOrder<AssociationId>,
     last_id: AssociationId,
 }
@@ -57,8 +57,8 @@ impl Default for Associations {
         Associations {
             all: BTreeMap::new(),
             by_path: BTreeSet::new(),
-            roaming: Roaming::default(),
-            strangers: EvictionOrder::new(STRANGERS_MAX),
+            roaming: RoamingIndex::default(),
+            unverified: EvictionOrder::new(UNVERIFIED_MAX),
             known: EvictionOrder::new(KNOWN_MAX),
             last_id: AssociationId::MAX,
         }
@@ -71,14 +71,14 @@ impl Associations {
     }
 
     /// Returns whether a ClientHello is a late copy from a handshake that is complete.
-    pub fn began_with(&self, path: &Path, hello: &Hello<'_>) -> bool {
-        on(&self.by_path, *path).any(|id| self.all[&id].random == *hello.random)
+    pub fn is_duplicate_hello(&self, path: &Path, hello: &ClientHello<'_>) -> bool {
+        associations_on_path(&self.by_path, *path).any(|id| self.all[&id].random == *hello.random)
     }
 
-    /// Adds an association, which replaces those of its path (RFC 6347 §4.2.8).
+    /// Adds an association, which replaces all associations on the same path (RFC 6347 §4.2.8).
     pub fn insert(&mut self, path: Path, random: [u8; 32], engine: Engine, now: u64, output: &mut Output) {
-        for replaced in on(&self.by_path, path).collect::<Vec<_>>() {
-            // The device could not decrypt the alert.
+        for replaced in associations_on_path(&self.by_path, path).collect::<Vec<_>>() {
+            // Send no close_notify: the device could not decrypt it with its new keys.
             self.close(replaced, &mut Output::default());
         }
         let id = loop {
@@ -88,31 +88,32 @@ impl Associations {
             }
         };
         let device = Device { id, origin: path, credential: engine.fingerprint() };
-        let weak = engine.certificate().map(|der| Weaknesses::of_certificate(&der));
+        let weak = engine.certificate().map(|der| TlsWeaknesses::from_certificate(&der));
         output.events.push_back(Event::Established(device, weak.unwrap_or_default()));
-        // The Finished had the number 0.
-        let (standing, next) = (Standing::Stranger, 1);
+        // The Finished message had the sequence number 0, so data records start at 1.
+        let (standing, next) = (EvictionClass::Unverified, 1);
         self.all.insert(id, Association { device, engine, path, standing, random, next });
         self.by_path.insert((path, id));
         self.roaming.insert(id, path.remote.ip(), next);
-        self.set_standing(id, standing, now, output);
+        self.set_eviction_class(id, standing, now, output);
     }
 
-    /// Offers a record to the associations of its path. Returns whether one has found data or its end in it.
+    /// Tries a record on the associations of its path. Returns whether one of them decrypted it, as data or as a close.
     pub fn receive(&mut self, from: &Path, record: &Record<'_>, now: u64, output: &mut Output) -> bool {
         if !record.is_encrypted {
             return false;
         }
-        let found = on(&self.by_path, *from).find_map(|id| self.all.get_mut(&id)?.open(record, output));
+        let found = associations_on_path(&self.by_path, *from)
+            .find_map(|id| self.all.get_mut(&id)?.decrypt_record(record, output));
         let Some(found) = found else { return false };
-        self.accept(found, from, record, now, output);
+        self.handle_decrypted_record(found, from, record, now, output);
         true
     }
 
-    /// Looks for the association of a record among those of other paths. A copy of an earlier record moves none (RFC 9146 §6).
-    pub fn follow(&mut self, from: &Path, record: &Record<'_>, now: u64, output: &mut Output) {
+    /// Tries a record on the associations of other paths, in case a device has moved. A replay moves none (RFC 9146 §6).
+    pub fn receive_from_new_path(&mut self, from: &Path, record: &Record<'_>, now: u64, output: &mut Output) {
         let may_move = record.is_encrypted && matches!(record.kind, APPLICATION_DATA | ALERT);
-        if !may_move || on(&self.by_path, *from).count() >= SHARING_MAX {
+        if !may_move || associations_on_path(&self.by_path, *from).count() >= SHARING_MAX {
             return;
         }
         let ip = from.remote.ip();
@@ -121,23 +122,23 @@ impl Associations {
                 let candidate = self.all.get_mut(&id)?;
                 let is_tried =
                     candidate.path == *from || (scope.is_none() && candidate.path.remote.ip() == ip);
-                if is_tried { None } else { candidate.open(record, output) }
+                if is_tried { None } else { candidate.decrypt_record(record, output) }
             })
         });
         if let Some(found) = found {
-            self.accept(found, from, record, now, output);
+            self.handle_decrypted_record(found, from, record, now, output);
         }
     }
 
-    fn accept(
+    fn handle_decrypted_record(
         &mut self,
-        (id, opened): (AssociationId, Opened),
+        (id, opened): (AssociationId, DecryptOutcome),
         from: &Path,
         record: &Record<'_>,
         now: u64,
         output: &mut Output,
     ) {
-        let (Some(it), Opened::Data(text)) = (self.all.get_mut(&id), opened) else {
+        let (Some(it), DecryptOutcome::Data(text)) = (self.all.get_mut(&id), opened) else {
             return self.close(id, output);
         };
         self.roaming.remove(id, it.path.remote.ip(), it.next);
@@ -150,33 +151,39 @@ impl Associations {
             output.events.push_back(Event::Moved(id, from.remote));
         }
         output.events.push_back(Event::Data(it.device, text));
-        if let standing @ (Standing::Stranger | Standing::Known) = it.standing {
-            self.set_standing(id, standing, now, output);
+        if let standing @ (EvictionClass::Unverified | EvictionClass::Known) = it.standing {
+            self.set_eviction_class(id, standing, now, output);
         }
     }
 
     pub fn send(&mut self, id: AssociationId, text: &[u8], output: &mut Output) {
         let Some(it) = self.all.get_mut(&id) else { return };
-        if !it.engine.seal(text) {
+        if !it.engine.encrypt_record(text) {
             tracing::warn!(peer = %it.path.remote, bytes = text.len(), "a datagram is too long for a client's DTLS records");
         }
         it.engine.flush(&it.path, output);
     }
 
-    /// Makes an association the youngest of its standing.
-    pub fn set_standing(&mut self, id: AssociationId, standing: Standing, now: u64, output: &mut Output) {
+    /// Sets the eviction class of an association, and makes it the last of that class to be evicted.
+    pub fn set_eviction_class(
+        &mut self,
+        id: AssociationId,
+        standing: EvictionClass,
+        now: u64,
+        output: &mut Output,
+    ) {
         let Some(it) = self.all.get_mut(&id) else { return };
         it.standing = standing;
-        self.strangers.remove(id);
+        self.unverified.remove(id);
         self.known.remove(id);
         let order = match standing {
-            Standing::Stranger => &mut self.strangers,
-            Standing::Known => &mut self.known,
-            Standing::InUse => return,
+            EvictionClass::Unverified => &mut self.unverified,
+            EvictionClass::Known => &mut self.known,
+            EvictionClass::InUse => return,
         };
-        // Only the address of the handshake is proved.
+        // Count the association against the address of its handshake, the only address that a cookie has verified.
         let ip = it.device.origin.remote.ip();
-        let evicted = order.rivals(ip).and_then(BTreeSet::first).copied();
+        let evicted = order.eviction_candidates(ip).and_then(BTreeSet::first).copied();
         order.insert(id, ip, now);
         if let Some((_, evicted)) = evicted {
             self.close(evicted, output);
@@ -184,12 +191,15 @@ impl Associations {
     }
 
     pub fn has_evictable(&self) -> bool {
-        self.strangers.oldest().or(self.known.oldest()).is_some()
+        self.unverified.oldest().or(self.known.oldest()).is_some()
     }
 
     pub fn expire(&mut self, now: u64, output: &mut Output) {
         for _ in 0..EXPIRING_MAX {
-            let Some(id) = self.strangers.overdue(STRANGER_MS, now).or(self.known.overdue(KNOWN_MS, now))
+            let Some(id) = self
+                .unverified
+                .oldest_expired(UNVERIFIED_MS, now)
+                .or(self.known.oldest_expired(KNOWN_MS, now))
             else {
                 return;
             };
@@ -197,9 +207,9 @@ impl Associations {
         }
     }
 
-    pub fn shed(&mut self, count: usize, output: &mut Output) {
+    pub fn evict_oldest(&mut self, count: usize, output: &mut Output) {
         for _ in 0..count {
-            let Some(id) = self.strangers.oldest().or(self.known.oldest()) else { return };
+            let Some(id) = self.unverified.oldest().or(self.known.oldest()) else { return };
             self.close(id, output);
         }
     }
@@ -214,7 +224,7 @@ impl Associations {
         let Some(mut it) = self.all.remove(&id) else { return };
         self.by_path.remove(&(it.path, id));
         self.roaming.remove(id, it.path.remote.ip(), it.next);
-        self.strangers.remove(id);
+        self.unverified.remove(id);
         self.known.remove(id);
         if !output.events.is_empty() {
             output.ended.extend(it.engine.credential().map(|credential| (id, credential)));
@@ -225,15 +235,22 @@ impl Associations {
 }
 
 impl Association {
-    fn open(&mut self, record: &Record<'_>, output: &mut Output) -> Option<(AssociationId, Opened)> {
-        let opened = self.engine.open(record);
-        // The library answers a repeated Finished with its own last flight.
+    fn decrypt_record(
+        &mut self,
+        record: &Record<'_>,
+        output: &mut Output,
+    ) -> Option<(AssociationId, DecryptOutcome)> {
+        let opened = self.engine.decrypt_record(record);
+        // OpenSSL answers a retransmitted Finished by sending its own last flight again.
         self.engine.flush(&self.path, output);
-        (!matches!(opened, Opened::Nothing)).then_some((self.device.id, opened))
+        (!matches!(opened, DecryptOutcome::Nothing)).then_some((self.device.id, opened))
     }
 }
 
 /// Returns the associations of a path.
-fn on(by_path: &BTreeSet<(Path, AssociationId)>, path: Path) -> impl Iterator<Item = AssociationId> {
+fn associations_on_path(
+    by_path: &BTreeSet<(Path, AssociationId)>,
+    path: Path,
+) -> impl Iterator<Item = AssociationId> {
     by_path.range((path, AssociationId::MIN)..=(path, AssociationId::MAX)).map(|(_, id)| *id)
 }

@@ -1,29 +1,29 @@
-//! Stateless cookies (RFC 6347 §4.2.1). A client proves that it receives at its address before it gets memory or a long answer.
+//! Stateless cookies (RFC 6347 §4.2.1). A client must prove its address before the server allocates memory or sends more.
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::record::{HELLO_VERIFY_REQUEST, Hello, VERSION_1_0, handshake_record};
+use super::record::{ClientHello, HELLO_VERIFY_REQUEST, VERSION_1_0, handshake_record};
 use super::secret;
 
-/// A cookie is valid in its own period and in the next.
+/// Length of a cookie period. A cookie is valid in the period of its creation and in the next.
 const PERIOD_MS: u64 = 60_000;
 
 /// Returns whether a ClientHello has a cookie that was sent to this address lately.
-pub fn is_valid(from: SocketAddr, hello: &Hello<'_>, now: u64) -> bool {
+pub fn is_valid(from: SocketAddr, hello: &ClientHello<'_>, now: u64) -> bool {
     let Ok(shown) = <&[u8; 16]>::try_from(hello.cookie) else { return false };
     [now, now.saturating_sub(PERIOD_MS)]
         .iter()
-        .any(|at| openssl::memcmp::eq(shown, &cookie(from, hello, *at)))
+        .any(|at| openssl::memcmp::eq(shown, &compute_cookie(from, hello, *at)))
 }
 
-/// Returns the HelloVerifyRequest for a ClientHello. It has 44 bytes, and a [`Hello`] at least 61.
-pub fn request(from: SocketAddr, hello: &Hello<'_>, now: u64) -> Vec<u8> {
-    let cookie = cookie(from, hello, now);
+/// Returns the HelloVerifyRequest for a ClientHello. Its 44 bytes cannot amplify: a [`ClientHello`] has at least 61.
+pub fn hello_verify_request(from: SocketAddr, hello: &ClientHello<'_>, now: u64) -> Vec<u8> {
+    let cookie = compute_cookie(from, hello, now);
     let body = [&VERSION_1_0[..], &[cookie.len() as u8], &cookie].concat();
     handshake_record(hello.record_sequence, HELLO_VERIFY_REQUEST, hello.message_sequence, &body)
 }
 
-fn cookie(from: SocketAddr, hello: &Hello<'_>, at: u64) -> [u8; 16] {
+fn compute_cookie(from: SocketAddr, hello: &ClientHello<'_>, at: u64) -> [u8; 16] {
     let ip = match from.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,

@@ -9,15 +9,15 @@ use openssl::sha::sha256;
 use openssl::ssl::{ErrorCode, Ssl, SslContext, SslStream};
 
 use super::output::Output;
-use super::record::{CLIENT_HELLO, Record, TEXT_BYTES_MAX, VERSION_1_2, handshake_record, records};
+use super::record::{CLIENT_HELLO, Record, TEXT_BYTES_MAX, VERSION_1_2, handshake_record, parse_records};
 use crate::tls::ffi;
 use crate::tls::identity::Credential;
-use crate::tls::openssl_io::{Pipes, failure};
+use crate::tls::openssl_io::{MemoryTransport, describe_failure};
 use crate::udp::Path;
 
-/// Maximum datagram of a handshake. With all headers it fits into the 1,280 bytes that every IPv6 path carries.
+/// Maximum size of a handshake datagram. With all headers it fits into the 1,280 bytes that every IPv6 path carries.
 pub(super) const MTU: usize = 1200;
-/// The most bytes that OpenSSL allows encryption to add to a record.
+/// Maximum number of bytes that encryption may add to a record in OpenSSL.
 const OVERHEAD_BYTES_MAX: usize = 320;
 
 thread_local! {
@@ -25,15 +25,15 @@ thread_local! {
 }
 
 pub(super) struct Engine {
-    stream: SslStream<Pipes>,
-    /// The next numbers for records of epoch 0, which nothing authenticates. The input is renumbered, as one forged number would
-    /// move the replay window for good. The output must go on after the numbers of the cookie exchange (RFC 6347 §4.2.1).
+    stream: SslStream<MemoryTransport>,
+    /// The next sequence numbers for records of epoch 0, which are not authenticated. Input is renumbered, as one forged
+    /// number would move the replay window permanently. Output continues after the cookie exchange (RFC 6347 §4.2.1).
     next_in: u64,
     next_out: u64,
 }
 
-/// The outcome of a record after the handshake.
-pub(super) enum Opened {
+/// The result of decrypting a record after the handshake.
+pub(super) enum DecryptOutcome {
     Data(Vec<u8>),
     /// The record is forged, damaged or repeated, or belongs to a handshake.
     Nothing,
@@ -42,7 +42,7 @@ pub(super) enum Opened {
 }
 
 impl Engine {
-    /// Prepares for a ClientHello with these numbers.
+    /// Creates an engine that expects a ClientHello with these message and record sequence numbers.
     pub fn new(
         context: &SslContext,
         message_sequence: u16,
@@ -51,66 +51,69 @@ impl Engine {
         let mut ssl = Ssl::new(context)?;
         ssl.set_accept_state();
         ssl.set_mtu(MTU as u32)?;
-        let stream = SslStream::new(ssl, Pipes::default())?;
+        let stream = SslStream::new(ssl, MemoryTransport::default())?;
         let mut engine = Engine { stream, next_in: message_sequence.into(), next_out: record_sequence };
-        // The library must count the messages of the cookie exchange. They are not in the transcript, so empty ones do.
+        // OpenSSL must count the ClientHellos of the cookie exchange. They are not in the transcript, so dummies are enough.
         let hello = [&VERSION_1_2[..], &[0; 34]].concat();
         for number in 0..message_sequence {
             let record = handshake_record(number.into(), CLIENT_HELLO, number, &hello);
-            let _ = engine.call(record, SslStream::do_handshake);
+            let _ = engine.call_with_input(record, SslStream::do_handshake);
         }
-        engine.written().clear();
+        engine.pending_output().clear();
         Ok(engine)
     }
 
     /// Advances the handshake, and returns whether it is complete. Without a record this repeats a flight whose timer has expired.
-    pub fn shake_hands(&mut self, record: Option<&Record<'_>>) -> Result<bool, String> {
+    pub fn advance_handshake(&mut self, record: Option<&Record<'_>>) -> Result<bool, String> {
         let mut input = Vec::new();
         if let Some(record) = record {
             record.append_renumbered(&mut self.next_in, &mut input);
         }
-        match self.call(input, SslStream::do_handshake) {
+        match self.call_with_input(input, SslStream::do_handshake) {
             Ok(()) => Ok(true),
             Err(stop) if stop.code() == ErrorCode::WANT_READ => Ok(false),
-            Err(stop) => Err(failure(self.stream.ssl(), &stop)),
+            Err(stop) => Err(describe_failure(self.stream.ssl(), &stop)),
         }
     }
 
-    pub fn open(&mut self, record: &Record<'_>) -> Opened {
-        // The library takes the rest of a record that it skips for further records.
+    pub fn decrypt_record(&mut self, record: &Record<'_>) -> DecryptOutcome {
+        // Drop records that OpenSSL would skip, because it would parse their remaining bytes as further records.
         if record.bytes[1..3] != VERSION_1_2 || record.body.len() > self.text_bytes_max() + OVERHEAD_BYTES_MAX
         {
-            return Opened::Nothing;
+            return DecryptOutcome::Nothing;
         }
-        TEXT.with_borrow_mut(|text| match self.call(record.bytes.to_vec(), |stream| stream.ssl_read(text)) {
-            Ok(count) => Opened::Data(text[..count].to_vec()),
-            // The start of another handshake would hold memory without a time limit.
-            Err(stop) if stop.code() == ErrorCode::WANT_READ && self.stream.ssl().is_init_finished() => {
-                Opened::Nothing
+        TEXT.with_borrow_mut(|text| {
+            match self.call_with_input(record.bytes.to_vec(), |stream| stream.ssl_read(text)) {
+                Ok(count) => DecryptOutcome::Data(text[..count].to_vec()),
+                // A renegotiation ends the association, because its handshake would hold memory without a time limit.
+                Err(stop) if stop.code() == ErrorCode::WANT_READ && self.stream.ssl().is_init_finished() => {
+                    DecryptOutcome::Nothing
+                }
+                Err(_) => DecryptOutcome::End,
             }
-            Err(_) => Opened::End,
         })
     }
 
     /// Encrypts one record. Returns false if the text is too long for it, which would be fatal in the library.
-    pub fn seal(&mut self, text: &[u8]) -> bool {
-        text.len() <= self.text_bytes_max() && self.call(Vec::new(), |stream| stream.ssl_write(text)).is_ok()
+    pub fn encrypt_record(&mut self, text: &[u8]) -> bool {
+        text.len() <= self.text_bytes_max()
+            && self.call_with_input(Vec::new(), |stream| stream.ssl_write(text)).is_ok()
     }
 
     /// Writes close_notify. Without this the library would not let the device resume its session.
     pub fn close(&mut self) {
-        let _ = self.call(Vec::new(), SslStream::shutdown);
+        let _ = self.call_with_input(Vec::new(), SslStream::shutdown);
     }
 
     /// The records that wait for [`Engine::flush`].
-    pub fn written(&mut self) -> &mut Vec<u8> {
+    pub fn pending_output(&mut self) -> &mut Vec<u8> {
         &mut self.stream.get_mut().output
     }
 
     /// Packs the records that the library has written into datagrams.
     pub fn flush(&mut self, to: &Path, output: &mut Output) {
-        let (written, mut datagram) = (std::mem::take(self.written()), Vec::new());
-        for record in records(&written) {
+        let (written, mut datagram) = (std::mem::take(self.pending_output()), Vec::new());
+        for record in parse_records(&written) {
             if !datagram.is_empty() && datagram.len() + record.bytes.len() > MTU.min(self.text_bytes_max()) {
                 output.datagrams.push_back((*to, std::mem::take(&mut datagram)));
             }
@@ -135,7 +138,8 @@ impl Engine {
         identity.or_else(|| self.certificate().map(Credential::Certificate))
     }
 
-    /// Stored LwM2M registrations contain this value, so it must stay the same in all nodes and releases.
+    /// Returns a hash of the credential. Stored LwM2M registrations contain it, so it must be equal in all nodes and
+    /// releases.
     pub fn fingerprint(&self) -> Option<NonZeroU64> {
         let hash = sha256(&match self.credential()? {
             Credential::PskIdentity(identity) => [&b"identity"[..], &identity].concat(),
@@ -148,8 +152,12 @@ impl Engine {
         self.stream.ssl().session().and_then(ffi::max_fragment_length).unwrap_or(TEXT_BYTES_MAX)
     }
 
-    fn call<T>(&mut self, input: Vec<u8>, call: impl FnOnce(&mut SslStream<Pipes>) -> T) -> T {
-        // The library would take an old entry in the errors of this thread for a failure of this association.
+    fn call_with_input<T>(
+        &mut self,
+        input: Vec<u8>,
+        call: impl FnOnce(&mut SslStream<MemoryTransport>) -> T,
+    ) -> T {
+        // Clear this thread's error queue, or OpenSSL would report an old error as a failure of this association.
         drop(ErrorStack::get());
         self.stream.get_mut().input = Cursor::new(input);
         let outcome = call(&mut self.stream);

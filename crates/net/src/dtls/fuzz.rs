@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::record::{Hello, handshake_record, records};
+use super::record::{ClientHello, handshake_record, parse_records};
 use super::{Event, Server, cookie};
 use crate::harness::fuzz;
 use crate::tls::listener::{ListenerTls, ServerTls};
@@ -46,10 +46,10 @@ fn a_handshake_without_a_key_only_fails() {
     let ciphers = vec!["PSK-AES128-CCM8".into()];
     let psk = Some(config::Psk { ciphers, file: "".into(), delimiter: ":".into(), is_loaded: false });
     let tls = ListenerTls { is_datagram: true, psk, ..ListenerTls::default() };
-    let ServerTls::Datagram(context) = tls.config(false).unwrap() else { panic!("no DTLS") };
+    let ServerTls::Datagram(context) = tls.build_config(false).unwrap() else { panic!("no DTLS") };
     let mut samples = samples();
-    let first = Hello::of(&records(&samples[0]).next().unwrap()).unwrap();
-    let second = hello(1, &cookie::request(path().remote, &first, 0)[28..]);
+    let first = ClientHello::from_record(&parse_records(&samples[0]).next().unwrap()).unwrap();
+    let second = hello(1, &cookie::hello_verify_request(path().remote, &first, 0)[28..]);
     samples.push(second.clone());
     fuzz("dtls handshake", 1000, |random| {
         let mut server = Server::default();
@@ -57,7 +57,7 @@ fn a_handshake_without_a_key_only_fails() {
         assert!(server.has_backlog());
         for datagram in random.list(8, |random| random.bytes(&samples, SPECIAL)) {
             server.receive(&path(), &datagram, 0);
-            server.shake_hands(Some(&context), Duration::ZERO, 0);
+            server.advance_handshakes(Some(&context), Duration::ZERO, 0);
         }
         server.expire(Duration::from_secs(1), 1000);
         assert!(std::iter::from_fn(|| server.next_event()).all(|event| matches!(event, Event::Failed(..))));

@@ -1,4 +1,4 @@
-//! The handshakes of clients that have returned a cookie. Their records wait in a queue, so that the driver decides when to sign.
+//! The handshakes of clients that have returned a cookie. Records are queued, so the caller decides when to spend CPU time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -8,19 +8,19 @@ use openssl::ssl::SslContext;
 use super::engine::Engine;
 use super::eviction::EvictionOrder;
 use super::output::{Event, Output};
-use super::record::{CHANGE_CIPHER_SPEC, CLIENT_HELLO, HANDSHAKE, Hello, Record, records};
+use super::record::{CHANGE_CIPHER_SPEC, CLIENT_HELLO, ClientHello, HANDSHAKE, Record, parse_records};
 use crate::udp::Path;
 
 pub(super) const HANDSHAKES_MAX: usize = 1024;
-/// The handshakes that stay while memory is short. Devices with a session may need one after their sleep.
+/// Number of handshakes kept while memory is short. A device with a session may need a handshake after it wakes up.
 pub(super) const HANDSHAKES_KEPT: usize = 64;
-/// While so many handshakes wait for the processor, a new ClientHello is ignored, and its client repeats it.
+/// Maximum number of handshakes that wait for CPU time. Further ClientHellos are ignored, and clients retransmit them.
 const BACKLOG_MAX: usize = 256;
-/// Most bytes that wait in one handshake.
+/// Maximum number of unprocessed bytes that are queued for one handshake.
 const UNREAD_BYTES_MAX: usize = 20 << 10;
 /// Maximum length of an encrypted Finished. OpenSSL keeps such records until it has their key.
 const FINISHED_BYTES_MAX: usize = 512;
-/// Most repeated ClientHellos that get an answer at once.
+/// Maximum number of retransmitted ClientHellos in one handshake that are answered immediately.
 const REPETITIONS_MAX: u8 = 8;
 /// Milliseconds in which an honest client on a slow network completes a handshake.
 const PATIENCE_MS: u64 = 10_000;
@@ -34,24 +34,24 @@ pub(super) struct Handshakes {
 
 #[derive(Default)]
 struct Handshake {
-    /// The random and the numbers of the ClientHello.
+    /// The `random` field and the sequence numbers of the ClientHello.
     random: [u8; 32],
     message_sequence: u16,
     record_sequence: u64,
-    /// `None` before the first step.
+    /// `None` until the first record of the handshake is processed.
     engine: Option<Engine>,
     unread: Vec<u8>,
-    /// The answer to the ClientHello, and the number of its repetitions on request.
+    /// The server's answer to the ClientHello, and how often a repeated ClientHello has made the server resend it.
     flight: Vec<u8>,
     repetitions: u8,
-    /// A part of the client's next flight has come, so ours needs no repetition.
+    /// True if part of the client's next flight has arrived, so the server's flight needs no retransmission.
     is_answered: bool,
-    /// The client's ChangeCipherSpec. OpenSSL drops one that overtakes a message, so it gets this again after each.
+    /// The client's ChangeCipherSpec. OpenSSL drops it if it arrives too early, so it is fed again after each record.
     cipher_change: Vec<u8>,
 }
 
 /// A handshake that has succeeded.
-pub(super) struct Finished {
+pub(super) struct CompletedHandshake {
     pub path: Path,
     pub random: [u8; 32],
     pub engine: Engine,
@@ -79,8 +79,8 @@ impl Handshakes {
     }
 
     /// Begins a handshake, unless the ClientHello is a repetition.
-    pub fn begin(&mut self, path: &Path, hello: &Hello<'_>, now: u64, output: &mut Output) {
-        let Hello { record_sequence, message_sequence, random: &random, .. } = *hello;
+    pub fn begin(&mut self, path: &Path, hello: &ClientHello<'_>, now: u64, output: &mut Output) {
+        let ClientHello { record_sequence, message_sequence, random: &random, .. } = *hello;
         if let Some(known) = self.under_way.get_mut(path)
             && known.random == random
             && message_sequence <= known.message_sequence
@@ -91,8 +91,9 @@ impl Handshakes {
             return;
         }
         self.abandon(path, "the client has begun another", output);
-        if let Some(rivals) = self.order.rivals(path.remote.ip()) {
-            // If the oldest always left, none would finish in a storm. So the older half has time to.
+        if let Some(rivals) = self.order.eviction_candidates(path.remote.ip()) {
+            // Always evicting the oldest would let no handshake finish in a flood. So evict the median, unless the oldest is
+            // stale.
             let stale = rivals.first().filter(|(since, _)| now >= since + PATIENCE_MS);
             if let Some(&(_, evicted)) = stale.or_else(|| rivals.iter().nth(rivals.len() / 2)) {
                 self.fail(&evicted, "too many handshakes are under way".into(), output);
@@ -117,35 +118,39 @@ impl Handshakes {
         true
     }
 
-    /// Gives the next handshake of the backlog its records.
-    pub fn advance(&mut self, context: Option<&SslContext>, output: &mut Output) -> Option<Finished> {
+    /// Processes the queued records of the next handshake in the backlog. Returns the handshake if it is now complete.
+    pub fn advance(
+        &mut self,
+        context: Option<&SslContext>,
+        output: &mut Output,
+    ) -> Option<CompletedHandshake> {
         let path = self.backlog.pop_front()?;
         let handshake = self.under_way.get_mut(&path)?;
-        let outcome = handshake.read(context);
+        let outcome = handshake.process_queued_records(context);
         if let Some(engine) = &mut handshake.engine {
             engine.flush(&path, output);
         }
         let unread = outcome.map_err(|why| self.fail(&path, why, output)).ok()??;
         let Handshake { random, engine, .. } = self.remove(&path)?;
-        Some(Finished { path, random, engine: engine?, unread })
+        Some(CompletedHandshake { path, random, engine: engine?, unread })
     }
 
     pub fn expire(&mut self, timeout: Duration, now: u64, output: &mut Output) {
-        while let Some(path) = self.order.overdue(timeout.as_millis() as u64, now) {
+        while let Some(path) = self.order.oldest_expired(timeout.as_millis() as u64, now) {
             self.abandon(&path, "timed out", output);
         }
         for (path, handshake) in
             self.under_way.iter_mut().filter(|(_, it)| it.unread.is_empty() && !it.is_answered)
         {
             if let Some(engine) = &mut handshake.engine {
-                // The library gives up long after the timeout.
-                let _ = engine.shake_hands(None);
+                // Ignore the result: OpenSSL stops retransmitting only long after the handshake timeout.
+                let _ = engine.advance_handshake(None);
                 engine.flush(path, output);
             }
         }
     }
 
-    pub fn shed(&mut self, output: &mut Output) {
+    pub fn abort_excess(&mut self, output: &mut Output) {
         while let Some(path) = self.order.oldest().filter(|_| self.under_way.len() > HANDSHAKES_KEPT) {
             self.fail(&path, "the node is short of memory".into(), output);
         }
@@ -183,19 +188,21 @@ impl Handshake {
             && self.repetitions < REPETITIONS_MAX
         {
             (self.record_sequence, self.repetitions) = (record_sequence, self.repetitions + 1);
-            engine.written().clone_from(&self.flight);
+            engine.pending_output().clone_from(&self.flight);
         }
     }
 
-    /// Takes all unread records. If they complete the handshake, this returns those that are for the association.
-    fn read(&mut self, context: Option<&SslContext>) -> Result<Option<Vec<u8>>, String> {
+    /// Processes all queued records. If the handshake completes, returns the remaining records, which are for the
+    /// association.
+    fn process_queued_records(&mut self, context: Option<&SslContext>) -> Result<Option<Vec<u8>>, String> {
         let unread = std::mem::take(&mut self.unread);
         let engine = match &mut self.engine {
             Some(engine) => {
-                // An expired timer would put the old flight before the answer, where libcoap with GnuTLS stops reading.
-                let length = engine.written().len();
-                engine.shake_hands(None)?;
-                engine.written().truncate(length);
+                // Discard a retransmission that is due: libcoap with GnuTLS stops reading if the old flight precedes the
+                // answer.
+                let length = engine.pending_output().len();
+                engine.advance_handshake(None)?;
+                engine.pending_output().truncate(length);
                 engine
             }
             empty => {
@@ -205,23 +212,25 @@ impl Handshake {
             }
         };
         let (mut is_complete, mut later) = (false, Vec::new());
-        for record in records(&unread) {
+        for record in parse_records(&unread) {
             self.is_answered |=
                 record.kind == HANDSHAKE && !record.is_encrypted && record.body[0] != CLIENT_HELLO;
             let may_be_finished = record.kind == HANDSHAKE && record.body.len() <= FINISHED_BYTES_MAX;
             if !is_complete && (!record.is_encrypted || may_be_finished) {
-                is_complete = engine.shake_hands(Some(&record))?;
+                is_complete = engine.advance_handshake(Some(&record))?;
                 if record.kind == CHANGE_CIPHER_SPEC {
                     self.cipher_change = record.bytes.to_vec();
-                } else if let Some(change) = records(&self.cipher_change).next().filter(|_| !is_complete) {
-                    is_complete = engine.shake_hands(Some(&change))?;
+                } else if let Some(change) =
+                    parse_records(&self.cipher_change).next().filter(|_| !is_complete)
+                {
+                    is_complete = engine.advance_handshake(Some(&change))?;
                 }
             } else if record.is_encrypted {
                 later.extend_from_slice(record.bytes);
             }
         }
         if self.flight.is_empty() {
-            self.flight.clone_from(engine.written());
+            self.flight.clone_from(engine.pending_output());
         }
         Ok(is_complete.then_some(later))
     }

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::num::{NonZeroU32, NonZeroU64};
 
 use crate::tls::identity::Credential;
-use crate::tls::weak::Weaknesses;
+use crate::tls::weak::TlsWeaknesses;
 use crate::udp::Path;
 
-/// The number of an association in its server. It is not used again before 2³² others, and is never the highest number.
+/// The id of an association in its server. An id is reused only after 2³² others, and is never the maximum value.
 pub type AssociationId = NonZeroU32;
 
 /// The facts about an association that never change.
@@ -21,12 +21,12 @@ pub struct Device {
     pub credential: Option<NonZeroU64>,
 }
 
-/// News of a server.
+/// An event that the DTLS server reports to the gateway.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
     /// A handshake has succeeded.
-    Established(Device, Weaknesses),
-    /// A handshake has failed after its cookie, for this reason.
+    Established(Device, TlsWeaknesses),
+    /// A handshake has failed after the cookie exchange. The text gives the reason.
     Failed(SocketAddr, String),
     /// The plain text of one record.
     Data(Device, Vec<u8>),

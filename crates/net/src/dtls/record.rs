@@ -1,7 +1,7 @@
 //! The parts of DTLS that are not encrypted: the headers of records and of handshake messages, and the start of a ClientHello.
 #![deny(clippy::indexing_slicing)]
 
-use crate::tls::fields::{number, vector};
+use crate::tls::fields::{take_length_prefixed, take_uint};
 
 pub(super) const CHANGE_CIPHER_SPEC: u8 = 20;
 pub(super) const ALERT: u8 = 21;
@@ -9,20 +9,20 @@ pub(super) const HANDSHAKE: u8 = 22;
 pub(super) const APPLICATION_DATA: u8 = 23;
 pub(super) const CLIENT_HELLO: u8 = 1;
 pub(super) const HELLO_VERIFY_REQUEST: u8 = 3;
-/// The version in the cookie exchange, whatever follows (RFC 6347 §4.2.1).
+/// The version in the cookie exchange, regardless of the version negotiated later (RFC 6347 §4.2.1).
 pub(super) const VERSION_1_0: [u8; 2] = [0xfe, 0xff];
 pub(super) const VERSION_1_2: [u8; 2] = [0xfe, 0xfd];
 /// Maximum plain text of a record, and maximum length of a client's handshake message.
 pub(super) const TEXT_BYTES_MAX: usize = 16 << 10;
 const HEADER_BYTES: usize = 13;
-/// Most cookies in one handshake. A client needs another if its address has changed or its cookie has expired.
+/// Maximum number of cookies in one handshake. A client needs a new cookie if its address changes or the cookie expires.
 const COOKIES_MAX: u16 = 4;
 
 /// A record (RFC 6347 §4.1).
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub kind: u8,
-    /// Epoch 1. There are no later ones without renegotiation.
+    /// True for epoch 1. Later epochs do not occur without renegotiation.
     pub is_encrypted: bool,
     pub sequence: u64,
     pub body: &'a [u8],
@@ -31,23 +31,23 @@ pub struct Record<'a> {
 }
 
 /// Returns the records of a datagram, up to the first that is malformed.
-pub fn records(mut datagram: &[u8]) -> impl Iterator<Item = Record<'_>> {
+pub fn parse_records(mut datagram: &[u8]) -> impl Iterator<Item = Record<'_>> {
     std::iter::from_fn(move || {
         let [kind @ CHANGE_CIPHER_SPEC..=APPLICATION_DATA, 0xfe, _, 0, epoch @ 0..=1, rest @ ..] = datagram
         else {
             return None;
         };
         let mut rest = rest;
-        let sequence = number(&mut rest, 6)?;
-        let body = vector(&mut rest, 2).filter(|body| !body.is_empty())?;
+        let sequence = take_uint(&mut rest, 6)?;
+        let body = take_length_prefixed(&mut rest, 2).filter(|body| !body.is_empty())?;
         let bytes = datagram.split_off(..HEADER_BYTES + body.len())?;
         Some(Record { kind: *kind, is_encrypted: *epoch == 1, sequence, body, bytes })
     })
 }
 
 impl Record<'_> {
-    /// Returns whether the record can belong to a handshake whose ClientHello has this message number. OpenSSL would end the
-    /// handshake for the others, or reserve memory for them.
+    /// Returns whether the record can belong to a handshake whose ClientHello has the message sequence number `hello`. Any
+    /// other record would make OpenSSL end the handshake or reserve memory.
     pub fn fits_handshake(&self, hello: u16) -> bool {
         match (self.kind, self.body) {
             _ if self.is_encrypted => true,
@@ -60,7 +60,7 @@ impl Record<'_> {
                     _ => false,
                 };
                 while !rest.is_empty() {
-                    if !Fragment::take(&mut rest).is_some_and(fits) {
+                    if !Fragment::parse_next(&mut rest).is_some_and(fits) {
                         return false;
                     }
                 }
@@ -70,7 +70,7 @@ impl Record<'_> {
         }
     }
 
-    /// Appends the record to a buffer. One that is not encrypted gets the number `next`, which then advances.
+    /// Appends the record to a buffer. An unencrypted record gets the sequence number `next`, which is then incremented.
     pub(super) fn append_renumbered(&self, next: &mut u64, to: &mut Vec<u8>) {
         let start = to.len();
         to.extend_from_slice(self.bytes);
@@ -91,10 +91,10 @@ struct Fragment<'a> {
 }
 
 impl<'a> Fragment<'a> {
-    fn take(rest: &mut &'a [u8]) -> Option<Fragment<'a>> {
-        let (kind, length) = (number(rest, 1)? as u8, number(rest, 3)? as usize);
-        let (sequence, offset) = (number(rest, 2)? as u16, number(rest, 3)? as usize);
-        let bytes = vector(rest, 3)?;
+    fn parse_next(rest: &mut &'a [u8]) -> Option<Fragment<'a>> {
+        let (kind, length) = (take_uint(rest, 1)? as u8, take_uint(rest, 3)? as usize);
+        let (sequence, offset) = (take_uint(rest, 2)? as u16, take_uint(rest, 3)? as usize);
+        let bytes = take_length_prefixed(rest, 3)?;
         let is_valid = !bytes.is_empty() && offset + bytes.len() <= length && length <= TEXT_BYTES_MAX;
         is_valid.then_some(Fragment { kind, sequence, offset, bytes })
     }
@@ -102,7 +102,7 @@ impl<'a> Fragment<'a> {
 
 /// A ClientHello up to its cookie, which must be in the first fragment.
 #[derive(Debug)]
-pub struct Hello<'a> {
+pub struct ClientHello<'a> {
     pub record_sequence: u64,
     /// The number of ClientHellos that the server has answered with a cookie.
     pub message_sequence: u16,
@@ -110,16 +110,21 @@ pub struct Hello<'a> {
     pub cookie: &'a [u8],
 }
 
-impl<'a> Hello<'a> {
-    pub fn of(record: &Record<'a>) -> Option<Hello<'a>> {
+impl<'a> ClientHello<'a> {
+    pub fn from_record(record: &Record<'a>) -> Option<ClientHello<'a>> {
         if record.kind != HANDSHAKE || record.is_encrypted {
             return None;
         }
-        let first = Fragment::take(&mut { record.body })
+        let first = Fragment::parse_next(&mut { record.body })
             .filter(|it| it.kind == CLIENT_HELLO && it.offset == 0 && it.sequence <= COOKIES_MAX)?;
         let (random, mut rest) = first.bytes.get(VERSION_1_2.len()..)?.split_first_chunk()?;
-        let (_session, cookie) = (vector(&mut rest, 1)?, vector(&mut rest, 1)?);
-        Some(Hello { record_sequence: record.sequence, message_sequence: first.sequence, random, cookie })
+        let (_session, cookie) = (take_length_prefixed(&mut rest, 1)?, take_length_prefixed(&mut rest, 1)?);
+        Some(ClientHello {
+            record_sequence: record.sequence,
+            message_sequence: first.sequence,
+            random,
+            cookie,
+        })
     }
 }
 

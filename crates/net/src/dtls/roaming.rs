@@ -1,4 +1,5 @@
-//! Candidates for a record from an unknown address. Without a connection id, its sequence number is the only hint at its association.
+//! Finds the association for a record from an unknown address. Without a connection id, the sequence number is the only
+//! hint.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,29 +7,29 @@ use std::net::IpAddr;
 use super::output::AssociationId;
 use super::record::Record;
 
-/// Most records in a row that may have been lost before the first from the new address.
+/// Maximum number of consecutive records that may have been lost before the first record from the new address.
 const GAP_MAX: u64 = 64;
-/// Most candidates for one record, in each scope.
+/// Maximum number of associations that are tried for one record, in each scope.
 const CANDIDATES_MAX: usize = 256;
-/// Trials that each scope gains in a millisecond, and the most that it saves.
+/// Token bucket for decryption attempts in each scope: the refill per millisecond, and the capacity.
 const TRIALS_PER_MS: usize = 10;
 const TRIALS_MAX: usize = 4096;
-/// A long record counts as one more trial for each of these.
+/// A record costs one extra decryption attempt for each block of this many bytes.
 const TRIAL_BYTES: usize = 256;
 
-/// The associations of one IP address, or all. The two have separate budgets, so a flood from elsewhere does not stop new ports.
-pub(super) type Scope = Option<IpAddr>;
+/// The associations to search: of one IP address, or all. Separate budgets keep a foreign flood from blocking port changes.
+pub(super) type SearchScope = Option<IpAddr>;
 
 #[derive(Default)]
-pub(super) struct Roaming {
+pub(super) struct RoamingIndex {
     /// Associations by the sequence number that they expect next.
-    expecting: BTreeSet<(Scope, u64, AssociationId)>,
-    /// Trials that time has not paid for yet: among all associations, and within an address.
+    expecting: BTreeSet<(SearchScope, u64, AssociationId)>,
+    /// Decryption attempts spent and not yet refilled: for searches among all associations, and within one address.
     spent: [usize; 2],
     paid_at: u64,
 }
 
-impl Roaming {
+impl RoamingIndex {
     pub fn insert(&mut self, id: AssociationId, ip: IpAddr, next: u64) {
         self.expecting.extend([(Some(ip), next, id), (None, next, id)]);
     }
@@ -38,10 +39,10 @@ impl Roaming {
         self.expecting.remove(&(None, next, id));
     }
 
-    /// Tries the associations for which a record would be the newest, the likeliest first, until `trial` returns something.
+    /// Tries the associations for which the record would be the newest, likeliest first, until `trial` returns `Some`.
     pub fn search<T>(
         &mut self,
-        scope: Scope,
+        scope: SearchScope,
         record: &Record<'_>,
         now: u64,
         mut trial: impl FnMut(AssociationId) -> Option<T>,
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn trials_are_limited_for_each_record_and_over_time() {
-        let (mut roaming, ip) = (Roaming::default(), IpAddr::from([192, 0, 2, 1]));
+        let (mut roaming, ip) = (RoamingIndex::default(), IpAddr::from([192, 0, 2, 1]));
         (1..1000).filter_map(AssociationId::new).for_each(|id| roaming.insert(id, ip, 5));
         let mut trials = |scope, sequence, now| {
             let (record, mut count) =

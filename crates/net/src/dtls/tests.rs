@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use openssl::ssl::ShutdownState;
 
-use super::associations::{KNOWN_MS, STRANGER_MS, STRANGERS_MAX};
+use super::associations::{KNOWN_MS, UNVERIFIED_MAX, UNVERIFIED_MS};
 use super::handshakes::{HANDSHAKES_KEPT, HANDSHAKES_MAX};
-use super::record::{HELLO_VERIFY_REQUEST, records};
-use super::{Event, Standing};
+use super::record::{HELLO_VERIFY_REQUEST, parse_records};
+use super::{Event, EvictionClass};
 use crate::tls::identity::Credential;
 use lab::{CCM8, Client, Lab, firmware, path};
 
@@ -48,8 +48,8 @@ fn a_fragmented_handshake_survives_duplicates_and_garbage() {
     let (mut lab, mut client) = (Lab::new(&[], &[CCM8]), Client::new(&firmware("ALL", "a"), path(1, 1)));
     for _ in 0..3 {
         let (flight, mut answers) = (client.written(), Vec::new());
-        assert!(records(&flight).count() > 1);
-        for record in records(&flight) {
+        assert!(parse_records(&flight).count() > 1);
+        for record in parse_records(&flight) {
             for kind in 20..24 {
                 lab.ask(client.path, &[kind, 0xfe, 0xfd, 0, 0, 9, 9, 9, 9, 9, 9, 0, 3, 1, 2, 3]);
             }
@@ -69,7 +69,7 @@ fn a_repeated_hello_and_a_reversed_flight_need_no_timer() {
     hello[10] += 9;
     client.read(&lab.ask(client.path, &hello));
     let flight = client.written();
-    for record in records(&flight).collect::<Vec<_>>().iter().rev() {
+    for record in parse_records(&flight).collect::<Vec<_>>().iter().rev() {
         client.read(&lab.ask(client.path, record.bytes));
     }
     assert!(lab.echoes(&mut client));
@@ -164,7 +164,7 @@ fn unfinished_handshakes_keep_no_client_out() {
     assert_eq!(lab.events().len(), HANDSHAKES_MAX / 4);
     lab.connect(&mut Client::new(&firmware, path(1, 9999)));
     lab.connect(&mut early);
-    lab.server.shed(0);
+    lab.server.free_memory(0);
     assert_eq!(lab.events().len(), HANDSHAKES_MAX / 4 * 3 - 2 - HANDSHAKES_KEPT);
 }
 
@@ -175,7 +175,7 @@ fn established_devices_do_not_wait_for_the_backlog() {
     let mut others = [2, 3].map(|port| Client::new(&firmware(CCM8, "b"), path(1, port)));
     others.iter_mut().for_each(|it| lab.rounds(it, 1));
     others.into_iter().for_each(|mut it| lab.server.receive(&{ it.path }, &it.written(), 0));
-    lab.server.shake_hands(Some(&lab.context), Duration::ZERO, 0);
+    lab.server.advance_handshakes(Some(&lab.context), Duration::ZERO, 0);
     lab.server.receive(&device.origin, &client.seal(b"x"), 0);
     assert_eq!((lab.events(), lab.server.has_backlog()), (vec![Event::Data(device, b"x".to_vec())], true));
 }
@@ -185,19 +185,19 @@ fn strangers_evict_only_strangers_and_a_session_outlasts_all_timers() {
     let (mut lab, firmware) = (Lab::new(&[], &[CCM8]), firmware(CCM8, "a"));
     let connect = |lab: &mut Lab, port| lab.connect(&mut Client::new(&firmware, path(1, port))).id;
     let ids = [1, 2, 3, 4].map(|port| connect(&mut lab, port));
-    lab.server.set_standing(ids[0], Standing::InUse, 0);
-    lab.server.set_standing(ids[1], Standing::Known, 0);
-    (1..STRANGERS_MAX as u16 / 4 * 3).for_each(|port| _ = connect(&mut lab, 4 + port));
+    lab.server.set_eviction_class(ids[0], EvictionClass::InUse, 0);
+    lab.server.set_eviction_class(ids[1], EvictionClass::Known, 0);
+    (1..UNVERIFIED_MAX as u16 / 4 * 3).for_each(|port| _ = connect(&mut lab, 4 + port));
     for (now, left) in [
         (0, [true, true, false, true]),
-        (STRANGER_MS, [true, true, false, false]),
+        (UNVERIFIED_MS, [true, true, false, false]),
         (KNOWN_MS, [true, false, false, false]),
     ] {
         (0..4).for_each(|_| lab.server.expire(MINUTE, now));
         assert_eq!(ids.map(|id| lab.server.address(id).is_some()), left);
     }
     let stranger = connect(&mut lab, 2);
-    lab.server.shed(9);
+    lab.server.free_memory(9);
     assert_eq!([ids[0], stranger].map(|id| lab.server.address(id).is_some()), [true, false]);
 }
 

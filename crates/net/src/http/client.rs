@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use config::ClientTls;
-use config::value::without_login;
+use config::value::split_credentials;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use url::{Origin, Position, Url};
 
-use super::pool::{ConnectError, Pool, Response, TIMED_OUT, explain};
+use super::pool::{ConnectError, Pool, Response, TIMED_OUT, root_cause_text};
 use crate::tls::outbound::OutboundTls;
 
 /// Time limit for a whole request with DNS, TCP and TLS, unless the request sets another. A lost DNS query is repeated after 5 s.
@@ -29,7 +29,7 @@ type Message = hyper::Request<Full<Bytes>>;
 /// A client that always verifies certificates.
 pub struct Client {
     tls: Option<OutboundTls>,
-    /// The connections to the server of the last request.
+    /// The connection pool for the server of the last request.
     pool: Mutex<Option<(Origin, Arc<Pool>)>>,
 }
 
@@ -54,7 +54,7 @@ impl Client {
     /// Begins a request. A user name and password in the URL are sent by basic authentication.
     pub fn request(&self, method: Method, url: &str) -> Request<'_> {
         let (url, head) = (Url::parse(url), Builder::new().method(method));
-        let login = url.as_ref().ok().and_then(|url| without_login(&url[..Position::AfterPort]).1);
+        let login = url.as_ref().ok().and_then(|url| split_credentials(&url[..Position::AfterPort]).1);
         let request = Request { client: self, url, head, body: Bytes::new(), limit: REQUEST_LIMIT };
         match login {
             Some((name, password)) => request.basic_auth(&name, &password),
@@ -65,7 +65,7 @@ impl Client {
     async fn send_with_redirects(&self, mut url: Url, mut message: Message) -> Result<Response, String> {
         for _ in 0..=REDIRECTS_MAX {
             let response = self.send(&url, message.clone()).await?;
-            match redirect(&url, &response, &mut message) {
+            match prepare_redirect(&url, &response, &mut message) {
                 Some(next) => url = next,
                 None => return Ok(response),
             }
@@ -76,18 +76,18 @@ impl Client {
     async fn send(&self, url: &Url, mut message: Message) -> Result<Response, String> {
         let pool = self.pool(url)?;
         let host = HeaderValue::from_str(&url[Position::BeforeHost..Position::AfterPort]);
-        *message.uri_mut() = uri(&url[Position::BeforePath..Position::AfterQuery])?;
+        *message.uri_mut() = parse_uri(&url[Position::BeforePath..Position::AfterQuery])?;
         message.headers_mut().entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
-        message.headers_mut().entry(header::HOST).or_insert(host.map_err(|why| explain(&why))?);
+        message.headers_mut().entry(header::HOST).or_insert(host.map_err(|why| root_cause_text(&why))?);
         if let Some(idle) = pool.take_idle() {
             match idle.send(message.clone()).await {
                 // The connection closed before the request was written, so the server does not get it twice.
                 Err(why) if why.is_closed() || why.is_canceled() => {}
-                outcome => return outcome.map_err(|why| explain(&why)),
+                outcome => return outcome.map_err(|why| root_cause_text(&why)),
             }
         }
         let new = pool.connect(0).await.map_err(|(ConnectError::Tcp(why) | ConnectError::Tls(why))| why)?;
-        new.send(message).await.map_err(|why| explain(&why))
+        new.send(message).await.map_err(|why| root_cause_text(&why))
     }
 
     fn pool(&self, url: &Url) -> Result<Arc<Pool>, String> {
@@ -100,7 +100,7 @@ impl Client {
         }
         // A redirect may lead from `http` to `https`.
         let tls = || self.tls.clone().map_or_else(|| OutboundTls::strict(&ClientTls::default()), Ok);
-        let pool = Arc::new(Pool::new(&uri(&origin.ascii_serialization())?, tls)?);
+        let pool = Arc::new(Pool::new(&parse_uri(&origin.ascii_serialization())?, tls)?);
         Ok(last.insert((origin, pool)).1.clone())
     }
 }
@@ -136,8 +136,8 @@ impl Request<'_> {
 
     /// Sends the request, and waits for the head of the response.
     pub async fn send(self) -> Result<Response, String> {
-        let url = self.url.map_err(|why| explain(&why))?;
-        let message = self.head.body(Full::new(self.body)).map_err(|why| explain(&why))?;
+        let url = self.url.map_err(|why| root_cause_text(&why))?;
+        let message = self.head.body(Full::new(self.body)).map_err(|why| root_cause_text(&why))?;
         let deadline = Instant::now().checked_add(self.limit);
         let sending = Box::pin(self.client.send_with_redirects(url, message));
         let mut response = timeout(self.limit, sending).await.map_err(|_| TIMED_OUT)??;
@@ -147,7 +147,7 @@ impl Request<'_> {
 }
 
 /// Returns the target of a redirect, and adapts the request to it (RFC 9110, 15.4).
-fn redirect(url: &Url, response: &Response, message: &mut Message) -> Option<Url> {
+fn prepare_redirect(url: &Url, response: &Response, message: &mut Message) -> Option<Url> {
     let becomes_get = match response.status().as_u16() {
         301 | 302 => message.method() == Method::POST,
         303 => true,
@@ -159,7 +159,7 @@ fn redirect(url: &Url, response: &Response, message: &mut Message) -> Option<Url
         *message.method_mut() = Method::GET;
         *message.body_mut() = Full::default();
     }
-    // Any other header may be a secret of its origin.
+    // Other headers may contain secrets, so they are kept only if the origin stays the same.
     let stays =
         |name: &str| if OF_BODY.contains(&name) { !becomes_get } else { next.origin() == url.origin() };
     let kept = message.headers().iter().filter(|(name, _)| stays(name.as_str()));
@@ -167,6 +167,6 @@ fn redirect(url: &Url, response: &Response, message: &mut Message) -> Option<Url
     Some(next)
 }
 
-fn uri(text: &str) -> Result<Uri, String> {
-    Uri::try_from(text).map_err(|why| explain(&why))
+fn parse_uri(text: &str) -> Result<Uri, String> {
+    Uri::try_from(text).map_err(|why| root_cause_text(&why))
 }

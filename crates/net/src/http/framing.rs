@@ -6,23 +6,23 @@ use std::time::Duration;
 use httparse::{ParserConfig, Status};
 
 use super::pool::HEADERS_MAX;
-use super::retry_after::retry_after;
+use super::retry_after::parse_retry_after;
 
-/// A response whose head is complete.
+/// The status and relevant headers of a response whose head is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ResponseHead {
     pub status: u16,
     /// The server reads no further request on this connection.
     pub is_last: bool,
-    /// The header of that name, if the status is an error.
+    /// The value of the `Retry-After` header, if the status is an error.
     pub retry_after: Option<Duration>,
 }
 
 /// The part of a response that comes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum ResponsePart {
     Head,
-    /// So many bytes of a body, or of a chunk with its line end.
+    /// The number of bytes that remain of a body, or of a chunk including its line end.
     Body(u64),
     Chunk(u64),
     ChunkSize,
@@ -30,35 +30,35 @@ pub(super) enum Part {
     UntilClose,
 }
 
-impl Part {
-    /// Reads one part, and returns the number of its bytes: 0 if more have to come.
-    pub fn advance(&mut self, bytes: &[u8], answers: &mut Vec<Answer>) -> Result<usize, &'static str> {
+impl ResponsePart {
+    /// Parses one part of a response, and returns the number of bytes consumed: 0 if more input is needed.
+    pub fn advance(&mut self, bytes: &[u8], answers: &mut Vec<ResponseHead>) -> Result<usize, &'static str> {
         let all = bytes.len() as u64;
         let (length, next) = match *self {
-            Part::Head => head(bytes, answers)?,
-            Part::Body(left) if left > all => (bytes.len(), Part::Body(left - all)),
-            Part::Chunk(left) if left > all => (bytes.len(), Part::Chunk(left - all)),
-            Part::Body(left) => (left as usize, Part::Head),
-            Part::Chunk(left) => (left as usize, Part::ChunkSize),
-            Part::ChunkSize => {
+            ResponsePart::Head => parse_head(bytes, answers)?,
+            ResponsePart::Body(left) if left > all => (bytes.len(), ResponsePart::Body(left - all)),
+            ResponsePart::Chunk(left) if left > all => (bytes.len(), ResponsePart::Chunk(left - all)),
+            ResponsePart::Body(left) => (left as usize, ResponsePart::Head),
+            ResponsePart::Chunk(left) => (left as usize, ResponsePart::ChunkSize),
+            ResponsePart::ChunkSize => {
                 match httparse::parse_chunk_size(bytes).map_err(|_| "a chunk has no valid size")? {
-                    Status::Partial => (0, Part::ChunkSize),
-                    Status::Complete((length, 0)) => (length, Part::Trailer),
-                    Status::Complete((length, size)) => (length, Part::Chunk(size.saturating_add(2))),
+                    Status::Partial => (0, ResponsePart::ChunkSize),
+                    Status::Complete((length, 0)) => (length, ResponsePart::Trailer),
+                    Status::Complete((length, size)) => (length, ResponsePart::Chunk(size.saturating_add(2))),
                 }
             }
-            Part::Trailer => match bytes.iter().position(|byte| *byte == b'\n') {
-                None => (0, Part::Trailer),
-                Some(end) => (end + 1, if end <= 1 { Part::Head } else { Part::Trailer }),
+            ResponsePart::Trailer => match bytes.iter().position(|byte| *byte == b'\n') {
+                None => (0, ResponsePart::Trailer),
+                Some(end) => (end + 1, if end <= 1 { ResponsePart::Head } else { ResponsePart::Trailer }),
             },
-            Part::UntilClose => (bytes.len(), Part::UntilClose),
+            ResponsePart::UntilClose => (bytes.len(), ResponsePart::UntilClose),
         };
         *self = next;
         Ok(length)
     }
 }
 
-fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'static str> {
+fn parse_head(bytes: &[u8], answers: &mut Vec<ResponseHead>) -> Result<(usize, ResponsePart), &'static str> {
     let (mut headers, mut response) =
         ([const { MaybeUninit::uninit() }; HEADERS_MAX], httparse::Response::new(&mut []));
     let parsed = ParserConfig::default()
@@ -66,7 +66,7 @@ fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'stat
         .allow_spaces_after_header_name_in_responses(true)
         .parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
     let Status::Complete(length) = parsed.map_err(|_| "it is not HTTP/1")? else {
-        return Ok((0, Part::Head));
+        return Ok((0, ResponsePart::Head));
     };
     let words = |name: &'static str| {
         let headers = response.headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name));
@@ -74,25 +74,30 @@ fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'stat
     };
     let status = response.code.unwrap_or_default();
     let body = match (status, words("transfer-encoding").next_back()) {
-        (100 | 102..200, _) => return Ok((length, Part::Head)),
-        (204 | 304, _) => Part::Head,
-        (_, Some(coding)) if coding.eq_ignore_ascii_case(b"chunked") => Part::ChunkSize,
-        (_, Some(_)) => Part::UntilClose,
+        (100 | 102..200, _) => return Ok((length, ResponsePart::Head)),
+        (204 | 304, _) => ResponsePart::Head,
+        (_, Some(coding)) if coding.eq_ignore_ascii_case(b"chunked") => ResponsePart::ChunkSize,
+        (_, Some(_)) => ResponsePart::UntilClose,
         (_, None) => {
             let mut sizes = words("content-length").map(|size| str::from_utf8(size).ok()?.parse().ok());
             match sizes.next().filter(|first| sizes.all(|other| other == *first)).flatten() {
-                Some(0) => Part::Head,
-                Some(size) => Part::Body(size),
-                None => Part::UntilClose,
+                Some(0) => ResponsePart::Head,
+                Some(size) => ResponsePart::Body(size),
+                None => ResponsePart::UntilClose,
             }
         }
     };
     let says = |word: &[u8]| words("connection").any(|it| it.eq_ignore_ascii_case(word));
-    let is_last =
-        body == Part::UntilClose || says(b"close") || (response.version == Some(0) && !says(b"keep-alive"));
+    let is_last = body == ResponsePart::UntilClose
+        || says(b"close")
+        || (response.version == Some(0) && !says(b"keep-alive"));
     let asked =
         response.headers.iter().find(|it| status >= 400 && it.name.eq_ignore_ascii_case("retry-after"));
-    answers.push(Answer { status, is_last, retry_after: asked.and_then(|header| retry_after(header.value)) });
+    answers.push(ResponseHead {
+        status,
+        is_last,
+        retry_after: asked.and_then(|header| parse_retry_after(header.value)),
+    });
     Ok((length, body))
 }
 
@@ -101,7 +106,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str, piece: usize) -> Result<Vec<(u16, bool)>, &'static str> {
-        let (mut part, mut input, mut answers) = (Part::Head, Vec::new(), Vec::new());
+        let (mut part, mut input, mut answers) = (ResponsePart::Head, Vec::new(), Vec::new());
         for piece in text.as_bytes().chunks(piece) {
             input.extend(piece);
             while let length @ 1.. = part.advance(&input, &mut answers)? {

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use config::BackEndTls;
-use config::value::without_login;
+use config::value::split_credentials;
 pub use hyper::StatusCode;
 use hyper::Uri;
 use socket2::{SockRef, Socket};
@@ -15,20 +15,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, timeout_at};
 use url::{Position, Url};
 
-pub use super::framing::Answer;
-use super::framing::Part;
+pub use super::framing::ResponseHead;
+use super::framing::ResponsePart;
 use super::pool::{ConnectError, IDLE_MAX, Pool};
 use crate::dial::AsyncStream;
 use crate::tls::outbound::OutboundTls;
 
-/// Also the longest head of a response.
+/// Size of the read buffer, which is also the maximum length of a response head.
 const INPUT_BYTES: usize = 64 << 10;
-/// Longest wait for the body of the last answer. It is read only to spare the server a reset.
+/// Maximum wait for the body of the last response. The body is read only so that the server gets no TCP reset.
 const LAST_BODY_LIMIT: Duration = Duration::from_millis(100);
 
-/// The parts of a URL, encoded for a request, and the way to its server.
+/// The parts of a URL, encoded for a request, and the means to connect to its server.
 pub struct Endpoint {
-    /// With the port, unless that is the default.
+    /// The host name, with the port unless that is the default port.
     pub host: String,
     pub path: String,
     pub query: Option<String>,
@@ -52,7 +52,7 @@ impl Endpoint {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             path: url.path().to_owned(),
             query: url.query().map(str::to_owned),
-            login: without_login(&url[..Position::AfterPort]).1,
+            login: split_credentials(&url[..Position::AfterPort]).1,
             pool: Pool::new(&origin, || OutboundTls::lenient(tls))?,
         })
     }
@@ -63,7 +63,7 @@ impl Endpoint {
         let tcp = self.pool.dial(first_address).await?;
         let socket = SockRef::from(&tcp).try_clone().map_err(|why| ConnectError::Tcp(why.to_string()))?;
         let round_trip = began.elapsed();
-        let stream = self.pool.secure(tcp).await?;
+        let stream = self.pool.upgrade_to_tls(tcp).await?;
         Ok(Connection {
             stream,
             socket,
@@ -77,29 +77,29 @@ impl Endpoint {
 
 pub struct Connection {
     stream: Box<dyn AsyncStream>,
-    /// The socket below the stream, for its options.
+    /// A handle of the underlying socket, for setting socket options.
     socket: Socket,
-    /// The time that the TCP connection took.
+    /// The time that the TCP connect took.
     pub round_trip: Duration,
     input: Vec<u8>,
     filled: usize,
-    /// The end of the last exchange, if another can follow it.
+    /// The time at which the last exchange ended; `None` if the connection cannot be reused.
     idle_since: Option<Instant>,
 }
 
-/// Requests for one write.
-pub struct Requests<'a> {
+/// A batch of encoded requests that are written together.
+pub struct RequestBatch<'a> {
     pub bytes: &'a [u8],
     pub count: usize,
-    /// The time for each answer, from the previous one.
+    /// The timeout for each response, counted from the previous response.
     pub limit: Duration,
-    /// Called before each wait, with the number of missing answers.
+    /// Called before each wait, with the number of outstanding responses.
     pub on_wait: fn(usize),
 }
 
 /// The reason why an exchange has ended early.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Break {
+pub enum ExchangeError {
     TimedOut,
     Closed(String),
     Invalid(&'static str),
@@ -112,11 +112,16 @@ impl Connection {
             && self.poll_input(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
-    /// Sends requests, and puts their answers into the empty list. Fewer answers come if one is the last, or with an error.
-    pub async fn exchange(&mut self, requests: Requests<'_>, answers: &mut Vec<Answer>) -> Result<(), Break> {
-        let (mut output, mut part) = (Output::Writing(requests.bytes), Part::Head);
+    /// Sends the requests and fills the empty `answers`. Responses are missing if the server closes early, or after an
+    /// error.
+    pub async fn exchange(
+        &mut self,
+        requests: RequestBatch<'_>,
+        answers: &mut Vec<ResponseHead>,
+    ) -> Result<(), ExchangeError> {
+        let (mut output, mut part) = (WriteState::Writing(requests.bytes), ResponsePart::Head);
         let mut deadline = Instant::now() + requests.limit;
-        let is_closing = |answers: &[Answer]| answers.last().is_some_and(|answer| answer.is_last);
+        let is_closing = |answers: &[ResponseHead]| answers.last().is_some_and(|answer| answer.is_last);
         self.idle_since = None;
         loop {
             let known = answers.len();
@@ -126,17 +131,17 @@ impl Connection {
                 let _ = output.poll(&mut self.stream, context);
                 self.poll_input(context)
             });
-            match timeout_at(deadline, transfer).await.unwrap_or(Err(Break::TimedOut)) {
+            match timeout_at(deadline, transfer).await.unwrap_or(Err(ExchangeError::TimedOut)) {
                 Err(_) if is_closing(answers) => return Ok(()),
                 other => other?,
             }
             let mut used = 0;
             while let length @ 1.. =
-                part.advance(&self.input[used..self.filled], answers).map_err(Break::Invalid)?
+                part.advance(&self.input[used..self.filled], answers).map_err(ExchangeError::Invalid)?
             {
                 used += length;
-                if part == Part::Head && (answers.len() == requests.count || is_closing(answers)) {
-                    let is_clean = used == self.filled && output == Output::Done && !is_closing(answers);
+                if part == ResponsePart::Head && (answers.len() == requests.count || is_closing(answers)) {
+                    let is_clean = used == self.filled && output == WriteState::Done && !is_closing(answers);
                     (self.filled, self.idle_since) = (0, is_clean.then(Instant::now));
                     return Ok(());
                 }
@@ -152,16 +157,16 @@ impl Connection {
         }
     }
 
-    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Break>> {
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Result<(), ExchangeError>> {
         let mut free = ReadBuf::new(&mut self.input[self.filled..]);
         if free.remaining() == 0 {
-            return Poll::Ready(Err(Break::Invalid("its head is too long")));
+            return Poll::Ready(Err(ExchangeError::Invalid("its head is too long")));
         }
         ready!(Pin::new(&mut self.stream).poll_read(context, &mut free))
-            .map_err(|why| Break::Closed(why.to_string()))?;
+            .map_err(|why| ExchangeError::Closed(why.to_string()))?;
         self.filled += free.filled().len();
         Poll::Ready(if free.filled().is_empty() {
-            Err(Break::Closed("the connection was closed".into()))
+            Err(ExchangeError::Closed("the connection was closed".into()))
         } else {
             Ok(())
         })
@@ -169,22 +174,22 @@ impl Connection {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Output<'a> {
+enum WriteState<'a> {
     Writing(&'a [u8]),
     Done,
-    /// Answers may still be readable, so the error of the read ends the exchange.
+    /// The write has failed. Responses may still be readable, so only a read error ends the exchange.
     Failed,
 }
 
-impl Output<'_> {
+impl WriteState<'_> {
     fn poll(&mut self, stream: &mut Box<dyn AsyncStream>, context: &mut Context<'_>) -> Poll<()> {
-        while let Output::Writing(rest) = *self {
+        while let WriteState::Writing(rest) = *self {
             let stream = Pin::new(&mut *stream);
             *self = match rest {
-                [] => ready!(stream.poll_flush(context)).map_or(Output::Failed, |()| Output::Done),
+                [] => ready!(stream.poll_flush(context)).map_or(WriteState::Failed, |()| WriteState::Done),
                 _ => match ready!(stream.poll_write(context, rest)) {
-                    Ok(0) | Err(_) => Output::Failed,
-                    Ok(written) => Output::Writing(&rest[written..]),
+                    Ok(0) | Err(_) => WriteState::Failed,
+                    Ok(written) => WriteState::Writing(&rest[written..]),
                 },
             };
         }

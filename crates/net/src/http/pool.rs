@@ -10,7 +10,7 @@ use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::{HeaderMap, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use platform::background::in_steps;
+use platform::background::with_cpu_yields;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
@@ -21,7 +21,7 @@ use crate::tls::outbound::OutboundTls;
 
 /// The usual limit for the body of a response.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
-/// Most headers of a response.
+/// Maximum number of headers in a response.
 pub(super) const HEADERS_MAX: usize = 1_000;
 /// Idle time after which a connection is not used again.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
@@ -29,15 +29,15 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(super) const TIMED_OUT: &str = "no answer in time";
 
-/// Idle connections with the end of their last response. The newest is the last.
-type Idle = Arc<Mutex<Vec<(SendRequest<Full<Bytes>>, Instant)>>>;
+/// Idle connections, each with the time at which its last response ended. The newest is last.
+type IdleConnections = Arc<Mutex<Vec<(SendRequest<Full<Bytes>>, Instant)>>>;
 
 /// The connections to one server. The caller limits their number, and decides which requests may be repeated.
 pub struct Pool {
     host: String,
     port: u16,
     tls: Option<(OutboundTls, ServerName<'static>)>,
-    idle: Idle,
+    idle: IdleConnections,
 }
 
 /// The step of a new connection that has failed, with the reason.
@@ -56,10 +56,10 @@ impl Pool {
         let tls = (url.scheme_str() == Some("https")).then(tls).transpose()?;
         let name = tls.as_ref().map(|tls| tls.server_name(&host)).transpose()?;
         let port = url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-        Ok(Pool { host, port, tls: tls.zip(name), idle: Idle::default() })
+        Ok(Pool { host, port, tls: tls.zip(name), idle: IdleConnections::default() })
     }
 
-    /// Takes an open connection. The server may close it at any time.
+    /// Takes an idle connection from the pool. The server may close it at any time.
     pub fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
         let (sender, _) = std::iter::from_fn(|| idle.pop())
@@ -73,11 +73,11 @@ impl Pool {
 
     /// Opens a connection, see [`dial::connect`].
     pub async fn connect(&self, first_address: usize) -> Result<Connection, ConnectError> {
-        let stream = self.secure(self.dial(first_address).await?).await?;
+        let stream = self.upgrade_to_tls(self.dial(first_address).await?).await?;
         let opened = Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
         let (sender, driver) = opened.map_err(|why| ConnectError::Tcp(why.to_string()))?;
         // This task ends when `sender` is dropped or the server closes the connection. An error also ends the request.
-        tokio::spawn(in_steps(driver));
+        tokio::spawn(with_cpu_yields(driver));
         Ok(Connection { sender, idle: self.idle.clone() })
     }
 
@@ -90,8 +90,8 @@ impl Pool {
         Ok(tcp)
     }
 
-    /// Adds TLS if the server has it.
-    pub(super) async fn secure(&self, tcp: TcpStream) -> Result<Box<dyn AsyncStream>, ConnectError> {
+    /// Performs the TLS handshake if the server's URL is `https`.
+    pub(super) async fn upgrade_to_tls(&self, tcp: TcpStream) -> Result<Box<dyn AsyncStream>, ConnectError> {
         match &self.tls {
             Some((tls, name)) => tls.connect(name.clone(), tcp).await.map_err(ConnectError::Tls),
             None => Ok(Box::new(tcp)),
@@ -102,7 +102,7 @@ impl Pool {
 /// A connection of a [`Pool`]. It returns to the pool when the body of its response has ended, and closes otherwise.
 pub struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    idle: Idle,
+    idle: IdleConnections,
 }
 
 impl Connection {
@@ -112,7 +112,7 @@ impl Connection {
         let inner = self.sender.send_request(request).await?;
         let mut response = Response { inner, connection: Some(self), deadline: None };
         if response.inner.is_end_stream() {
-            response.release();
+            response.return_to_pool();
         }
         Ok(response)
     }
@@ -135,7 +135,7 @@ impl Response {
     }
 
     /// Fails unless the status is 2xx.
-    pub fn successful(self) -> Result<Response, String> {
+    pub fn require_success(self) -> Result<Response, String> {
         if self.status().is_success() { Ok(self) } else { Err(format!("the answer is {}", self.status())) }
     }
 
@@ -146,9 +146,9 @@ impl Response {
             None => self.inner.frame().await,
         };
         if frame.is_none() {
-            self.release();
+            self.return_to_pool();
         }
-        let frame = frame.transpose().map_err(|why| explain(&why))?;
+        let frame = frame.transpose().map_err(|why| root_cause_text(&why))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
@@ -169,14 +169,14 @@ impl Response {
         body.ok_or_else(|| format!("the answer is longer than {} MB", bytes_max >> 20))
     }
 
-    fn release(&mut self) {
+    fn return_to_pool(&mut self) {
         if let Some(Connection { sender, idle }) = self.connection.take() {
             idle.lock().push((sender, Instant::now()));
         }
     }
 }
 
-/// Returns the innermost cause, which is the most specific one.
-pub fn explain(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), explain)
+/// Returns the text of an error's innermost cause, which is the most specific.
+pub fn root_cause_text(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause_text)
 }

@@ -4,23 +4,23 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
-/// A wrong header must not stop a client for days.
+/// Maximum pause, so that a wrong `Retry-After` header cannot stop a client for days.
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Reads a number of seconds or a date. `None` if the value is neither, or the date has passed.
-pub fn retry_after(value: &[u8]) -> Option<Duration> {
+pub fn parse_retry_after(value: &[u8]) -> Option<Duration> {
     let text = str::from_utf8(value).ok()?.trim();
     let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
     text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
-/// The time until which a server wants no request, with the status of the answer that has said so.
+/// The time until which a server accepts no requests (`Retry-After`), and the status of the response that said so.
 #[derive(Default)]
-pub struct Pause(Mutex<Option<(Instant, u16)>>);
+pub struct RetryAfterPause(Mutex<Option<(Instant, u16)>>);
 
-impl Pause {
-    /// Only the statuses that concern all requests begin a pause.
-    pub fn note(&self, status: u16, retry_after: Option<Duration>) {
+impl RetryAfterPause {
+    /// Starts or extends the pause, but only for statuses that concern all requests: 429 and 502 to 504.
+    pub fn record_response(&self, status: u16, retry_after: Option<Duration>) {
         if let Some(time) = retry_after.filter(|_| matches!(status, 429 | 502..=504)) {
             let mut pause = self.0.lock();
             *pause = pause.max(Some((Instant::now() + time.min(PAUSE_MAX), status)));
@@ -46,14 +46,14 @@ mod tests {
 
     #[test]
     fn a_pause_has_seconds_or_a_date_and_a_limit() {
-        assert_eq!(retry_after(b" 60"), Some(Duration::from_secs(60)));
-        assert_eq!([&b"-1"[..], b"Sun, 06 Nov 1994 08:49:37 GMT", b"\xff"].map(retry_after), [None; 3]);
-        let (pause, far) = (Pause::default(), retry_after(b"Fri, 31 Dec 9999 23:59:59 GMT"));
-        pause.note(409, far);
-        pause.note(503, Some(Duration::ZERO));
+        assert_eq!(parse_retry_after(b" 60"), Some(Duration::from_secs(60)));
+        assert_eq!([&b"-1"[..], b"Sun, 06 Nov 1994 08:49:37 GMT", b"\xff"].map(parse_retry_after), [None; 3]);
+        let (pause, far) = (RetryAfterPause::default(), parse_retry_after(b"Fri, 31 Dec 9999 23:59:59 GMT"));
+        pause.record_response(409, far);
+        pause.record_response(503, Some(Duration::ZERO));
         assert_eq!(pause.check(), Ok(()));
-        pause.note(429, far);
-        pause.note(503, Some(Duration::ZERO));
+        pause.record_response(429, far);
+        pause.record_response(503, Some(Duration::ZERO));
         assert!(pause.check().unwrap_err().contains("429"));
         assert!(pause.0.lock().unwrap().0 <= Instant::now() + PAUSE_MAX);
     }

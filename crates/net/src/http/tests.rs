@@ -51,7 +51,7 @@ async fn start() -> (Client, String) {
 }
 
 async fn text(request: Request<'_>) -> Result<String, String> {
-    Ok(String::from_utf8(request.send().await?.successful()?.body(BODY_BYTES_MAX).await?).unwrap())
+    Ok(String::from_utf8(request.send().await?.require_success()?.body(BODY_BYTES_MAX).await?).unwrap())
 }
 
 #[tokio::test]

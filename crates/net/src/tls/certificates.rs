@@ -25,30 +25,30 @@ impl ServerCertificate {
         password: Option<&str>,
         authorities: &[X509],
     ) -> Result<ServerCertificate, TlsError> {
-        let mut chain = chain(certfile)?;
-        let key = key(keyfile, password)?;
+        let mut chain = read_chain(certfile)?;
+        let key = read_private_key(keyfile, password)?;
         let is_own = |it: &X509| it.public_key().is_ok_and(|public| public.public_eq(&key));
         let Some(at) = chain.iter().position(is_own) else {
             let cause = format!("it is not the key of {}", certfile.display());
             return Err(TlsError::file(keyfile, cause));
         };
         if at > 0 {
-            // The file has another order: build the chain from the listener's certificate on.
+            // The file is not in chain order: rebuild the chain, starting with the listener's certificate.
             let own = chain.remove(at);
             let others = std::mem::replace(&mut chain, vec![own]);
-            complete(&mut chain, &others);
+            add_intermediates(&mut chain, &others);
         }
         let usage = chain[0].key_usage();
         if key.id() == Id::EC && usage.is_some_and(|usage| !usage.contains(X509KeyUsage::DIGITAL_SIGNATURE)) {
             let cause = "its keyUsage has no digitalSignature, which TLS needs of such a key".to_owned();
             return Err(TlsError::file(certfile, cause));
         }
-        complete(&mut chain, authorities);
+        add_intermediates(&mut chain, authorities);
         Ok(ServerCertificate { chain, key })
     }
 
     /// Returns whether this certificate is valid for a host name of the other one.
-    pub fn shares_host(&self, other: &ServerCertificate) -> bool {
+    pub fn shares_host_name(&self, other: &ServerCertificate) -> bool {
         let certificate = &other.chain[0];
         let alternative = certificate.subject_alt_names();
         let names = alternative.iter().flatten().filter_map(|name| name.dnsname());
@@ -59,7 +59,7 @@ impl ServerCertificate {
 }
 
 /// Adds missing intermediate certificates to a chain, if `authorities` has them. Roots are left out, as clients have them.
-pub(super) fn complete(chain: &mut Vec<X509>, authorities: &[X509]) {
+pub(super) fn add_intermediates(chain: &mut Vec<X509>, authorities: &[X509]) {
     let issued = |issuer: &X509, subject: &X509| issuer.issued(subject) == X509VerifyResult::OK;
     while let Some(last) = chain.last() {
         let next = authorities.iter().find(|it| issued(it, last) && !issued(it, it));
@@ -72,17 +72,17 @@ pub(super) fn complete(chain: &mut Vec<X509>, authorities: &[X509]) {
 }
 
 /// Reads the certificates of a file. There must be at least one.
-pub fn chain(path: &Path) -> Result<Vec<X509>, TlsError> {
+pub fn read_chain(path: &Path) -> Result<Vec<X509>, TlsError> {
     let text = read_pem(path)?;
     let wrong = |cause: String| TlsError::file(path, cause);
-    let chain = X509::stack_from_pem(text.as_bytes()).map_err(|why| wrong(reason(&why)))?;
+    let chain = X509::stack_from_pem(text.as_bytes()).map_err(|why| wrong(openssl_error_text(&why)))?;
     if chain.is_empty() {
         return Err(TlsError::not_pem(path, "it holds no certificate"));
     }
     Ok(chain)
 }
 
-fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
+fn read_private_key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
     let text = read_pem(path)?;
     let mut is_encrypted = false;
     let mut read = || {
@@ -94,14 +94,14 @@ fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
             Ok(password.len())
         })
     };
-    // Old guides encrypt keys with DES or RC2.
+    // Retry with the legacy provider, because old guides tell users to encrypt keys with DES or RC2.
     let key = read().or_else(|_| Provider::try_load(None, "legacy", true).and_then(|_legacy| read()));
     key.map_err(|why| {
         let cause = match (is_encrypted, password) {
             (true, None) => "the key is encrypted; set key_password".to_owned(),
             (true, Some(_)) => "key_password does not open it".to_owned(),
             (false, _) if !text.contains("PRIVATE KEY-----") => "it holds no private key".to_owned(),
-            (false, _) => reason(&why),
+            (false, _) => openssl_error_text(&why),
         };
         TlsError::not_pem(path, cause)
     })
@@ -115,8 +115,8 @@ fn read_pem(path: &Path) -> Result<String, TlsError> {
     Ok(text_file::decode(&bytes, None).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Returns the library's text for the first error.
-pub fn reason(why: &ErrorStack) -> String {
+/// Returns OpenSSL's text for the first error of the stack.
+pub fn openssl_error_text(why: &ErrorStack) -> String {
     let reason = why.errors().first().and_then(|error| error.reason());
     reason.map_or_else(|| why.to_string(), |reason| reason.replace('_', " ").to_lowercase())
 }
@@ -149,7 +149,8 @@ mod tests {
             "ec -des3 -passout pass:secret",
         ] {
             let file = written(command);
-            let said = |password| key(file.path(), password).map(drop).map_err(|why| why.to_string());
+            let said =
+                |password| read_private_key(file.path(), password).map(drop).map_err(|why| why.to_string());
             assert_eq!(said(Some("secret")), Ok(()), "{command}");
             for wrong in ["secre", "", "another"] {
                 let why = said(Some(wrong)).expect_err("no other one does");
@@ -157,7 +158,7 @@ mod tests {
             }
             assert!(said(None).expect_err("none").ends_with("set key_password"));
         }
-        assert!(key(written("pkcs8 -topk8 -nocrypt").path(), None).is_ok());
+        assert!(read_private_key(written("pkcs8 -topk8 -nocrypt").path(), None).is_ok());
     }
 
     #[test]
@@ -165,8 +166,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "\u{feff}no PEM\n").expect("written");
         let said = |why: TlsError| why.to_string();
-        assert!(said(chain(file.path()).expect_err("none")).ends_with("it holds no certificate"));
-        assert!(said(key(file.path(), None).expect_err("none")).ends_with("it holds no private key"));
-        assert!(said(chain(Path::new("/no/such.pem")).expect_err("none")).contains("/no/such.pem"));
+        assert!(said(read_chain(file.path()).expect_err("none")).ends_with("it holds no certificate"));
+        assert!(
+            said(read_private_key(file.path(), None).expect_err("none")).ends_with("it holds no private key")
+        );
+        assert!(said(read_chain(Path::new("/no/such.pem")).expect_err("none")).contains("/no/such.pem"));
     }
 }

@@ -19,17 +19,17 @@ use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::certificates::{chain, complete, reason};
+use super::certificates::{add_intermediates, openssl_error_text, read_chain};
 use super::error::TlsError;
 use super::ffi;
-use super::weak::Weaknesses;
+use super::weak::TlsWeaknesses;
 
 /// Rules for client certificates.
 #[derive(Clone, Debug, Default)]
 pub struct ClientAuth {
-    /// Certificates of the authorities, PEM.
+    /// PEM file with the CA certificates.
     pub cacertfile: PathBuf,
-    /// Number of authorities that are trusted, counted from the end of the file; `None`: all.
+    /// Number of CA certificates that are trusted, counted from the end of the file; `None`: all.
     pub last: Option<usize>,
     /// Whether clients without a certificate are refused.
     pub required: bool,
@@ -39,31 +39,31 @@ pub struct ClientAuth {
     pub usages: Vec<String>,
     /// Revocation lists; `None`: revocation is not checked.
     pub revoked: Option<RevocationLists>,
-    /// Whether outdated certificates are refused.
+    /// Whether certificates with outdated cryptography (SHA-1, short RSA keys) are refused.
     pub refuse_weak: bool,
 }
 
 /// Sources of certificate revocation lists.
 #[derive(Clone, Debug, Default)]
 pub struct RevocationLists {
-    /// A file of lists, PEM or DER.
+    /// A file of certificate revocation lists (CRLs), PEM or DER.
     pub file: Option<PathBuf>,
-    /// Addresses from which lists are fetched.
+    /// URLs from which CRLs are fetched.
     pub urls: Vec<String>,
-    /// The fetched lists.
-    pub fetched: Arc<FetchedLists>,
+    /// The CRLs that were fetched from `urls`.
+    pub fetched: Arc<FetchedCrls>,
 }
 
-/// Fetched revocation lists by address.
+/// Fetched certificate revocation lists (CRLs) by URL.
 #[derive(Debug, Default)]
-pub struct FetchedLists(Mutex<BTreeMap<String, Arc<[u8]>>>);
+pub struct FetchedCrls(Mutex<BTreeMap<String, Arc<[u8]>>>);
 
-impl FetchedLists {
+impl FetchedCrls {
     pub fn list(&self, url: &str) -> Option<Arc<[u8]>> {
         self.0.lock().get(url).cloned()
     }
 
-    /// Replaces or removes a list. Returns the previous one.
+    /// Replaces or removes the CRL of a URL. Returns the previous CRL.
     pub fn put(&self, url: &str, list: Option<Arc<[u8]>>) -> Option<Arc<[u8]>> {
         let mut all = self.0.lock();
         match list {
@@ -73,7 +73,7 @@ impl FetchedLists {
     }
 }
 
-/// The rules with the contents of their files.
+/// Verifies client certificates: the [`ClientAuth`] rules, with their CA and CRL files loaded.
 pub struct Verifier {
     /// The trusted certificates.
     pub authorities: Vec<X509>,
@@ -84,18 +84,18 @@ pub struct Verifier {
 }
 
 impl ClientAuth {
-    pub fn verifier(&self) -> Result<Verifier, TlsError> {
-        let broken = |why: ErrorStack| TlsError::Config(reason(&why));
-        let authorities = self.authorities()?;
+    pub fn build_verifier(&self) -> Result<Verifier, TlsError> {
+        let broken = |why: ErrorStack| TlsError::Config(openssl_error_text(&why));
+        let authorities = self.read_trusted_cas()?;
         let mut store = X509StoreBuilder::new().map_err(broken)?;
         for authority in &authorities {
             store.add_cert(authority.clone()).map_err(broken)?;
         }
-        // Every certificate of the file is trusted, not only roots. `Verifier::check` checks the purpose.
+        // Every certificate of the file is trusted, not only roots. `Verifier::check_listener_rules` checks the purpose.
         let mut flags = X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::TRUSTED_FIRST;
-        // If the issuer of the client's own certificate has no current list, the certificate is refused.
+        // With CRL checks, a client certificate is refused if its issuer has no current CRL.
         flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some());
-        let lists = self.revoked.as_ref().map(RevocationLists::lists).transpose()?.unwrap_or_default();
+        let lists = self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
         for list in &lists {
             ffi::add_revocation_list(&mut store, list).map_err(broken)?;
         }
@@ -107,8 +107,8 @@ impl ClientAuth {
         Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists })
     }
 
-    fn authorities(&self) -> Result<Vec<X509>, TlsError> {
-        let mut all = chain(&self.cacertfile)?;
+    fn read_trusted_cas(&self) -> Result<Vec<X509>, TlsError> {
+        let mut all = read_chain(&self.cacertfile)?;
         if let Some(last) = self.last {
             let skip = all.len().checked_sub(last).ok_or_else(|| TlsError::File {
                 path: self.cacertfile.clone(),
@@ -121,14 +121,14 @@ impl ClientAuth {
 }
 
 impl Verifier {
-    /// Checks a certificate with its chain, outside of a handshake of OpenSSL.
+    /// Verifies a certificate and its chain without an OpenSSL handshake.
     pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), X509VerifyResult> {
         let run = || {
             let mut chain = Stack::new()?;
             others.into_iter().try_for_each(|other| chain.push(other))?;
             X509StoreContext::new()?.init(&self.store, own, &chain, |context| {
                 if context.verify_cert()? {
-                    return Ok(self.check(context));
+                    return Ok(self.check_listener_rules(context));
                 }
                 Ok(Err(context.error()))
             })
@@ -136,16 +136,16 @@ impl Verifier {
         run().unwrap_or_else(|_| refuse(sys::X509_V_ERR_UNSPECIFIED))
     }
 
-    /// Applies the listener's own rules to a path that the library has found valid.
-    pub fn check(&self, verified: &X509StoreContextRef) -> Result<(), X509VerifyResult> {
+    /// Applies the listener's own rules to a certificate path that OpenSSL has found valid.
+    pub fn check_listener_rules(&self, verified: &X509StoreContextRef) -> Result<(), X509VerifyResult> {
         let path: Vec<X509> = verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect();
-        // Nobody checks the signature on the trusted certificate itself, so it may be weak.
+        // The signature on the trust anchor itself is never checked, so it may be weak.
         let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
             return refuse(sys::X509_V_ERR_UNSPECIFIED);
         };
         // A client proves possession of its key by a signature (RFC 8446 §4.4.2.2).
         let may_sign = own.key_usage().is_none_or(|usage| usage.contains(X509KeyUsage::DIGITAL_SIGNATURE));
-        if !may_sign || !self.is_made_for_all(own) {
+        if !may_sign || !self.has_required_usages(own) {
             return refuse(sys::X509_V_ERR_INVALID_PURPOSE);
         }
         let hash =
@@ -154,9 +154,9 @@ impl Verifier {
             return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK);
         }
         for der in signed.iter().filter(|_| self.rules.refuse_weak).filter_map(|it| it.to_der().ok()) {
-            match Weaknesses::of_certificate(&der) {
-                Weaknesses { signature: true, .. } => return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK),
-                Weaknesses { key: true, .. } => return refuse(sys::X509_V_ERR_EE_KEY_TOO_SMALL),
+            match TlsWeaknesses::from_certificate(&der) {
+                TlsWeaknesses { signature: true, .. } => return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK),
+                TlsWeaknesses { key: true, .. } => return refuse(sys::X509_V_ERR_EE_KEY_TOO_SMALL),
                 _ => {}
             }
         }
@@ -166,13 +166,13 @@ impl Verifier {
         Ok(())
     }
 
-    /// Looks up the authorities of a path in the lists (RFC 5280 §6.1.3). `CRL_CHECK_ALL` would demand a list of the root, which
-    /// many installations lack, and would stop at the first authority that is in `cacertfile`.
+    /// Looks up the CA certificates of a path in the CRLs (RFC 5280 §6.1.3). `CRL_CHECK_ALL` would demand a CRL of the root,
+    /// which many installations lack, and would stop at the first CA that is in `cacertfile`.
     fn has_revoked_authority(&self, mut path: Vec<X509>) -> bool {
         if self.lists.is_empty() {
             return false;
         }
-        complete(&mut path, &self.authorities);
+        add_intermediates(&mut path, &self.authorities);
         let is_revoked =
             |it| self.lists.iter().any(|list| matches!(list.get_by_cert(it), CrlStatus::Revoked(_)));
         path.iter().skip(1).any(is_revoked)
@@ -180,7 +180,7 @@ impl Verifier {
 
     /// Returns whether a certificate may be used by clients and has all required usages. A certificate without an extended key
     /// usage fits any purpose, but not a listener that requires usages.
-    fn is_made_for_all(&self, certificate: &X509Ref) -> bool {
+    fn has_required_usages(&self, certificate: &X509Ref) -> bool {
         let Ok(der) = certificate.to_der() else { return false };
         let Ok((_, certificate)) = X509Certificate::from_der(&der) else {
             return self.rules.usages.is_empty();
@@ -206,23 +206,23 @@ fn refuse(code: i32) -> Result<(), X509VerifyResult> {
 }
 
 impl RevocationLists {
-    fn lists(&self) -> Result<Vec<X509Crl>, TlsError> {
+    fn load_crls(&self) -> Result<Vec<X509Crl>, TlsError> {
         let mut lists = Vec::new();
         if let Some(path) = &self.file {
             let unfit = |cause: String| TlsError::File { path: path.clone(), cause };
             let bytes = std::fs::read(path).map_err(|why| unfit(why.to_string()))?;
-            lists.extend(parse_lists(&bytes).ok_or_else(|| unfit("it holds no revocation list".into()))?);
+            lists.extend(parse_crls(&bytes).ok_or_else(|| unfit("it holds no revocation list".into()))?);
         }
         let all = self.fetched.0.lock();
         for bytes in self.urls.iter().filter_map(|url| all.get(url)) {
-            lists.extend(parse_lists(bytes).unwrap_or_default());
+            lists.extend(parse_crls(bytes).unwrap_or_default());
         }
         Ok(lists)
     }
 }
 
-/// Parses revocation lists, PEM or DER. Returns `None` if there is none, or if one is invalid.
-pub fn parse_lists(bytes: &[u8]) -> Option<Vec<X509Crl>> {
+/// Parses certificate revocation lists, PEM or DER. Returns `None` if there is no list, or if any list is invalid.
+pub fn parse_crls(bytes: &[u8]) -> Option<Vec<X509Crl>> {
     let lists: Vec<_> = if bytes.windows(11).any(|window| window == b"-----BEGIN ") {
         CertificateRevocationListDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok()?
     } else {
@@ -238,8 +238,8 @@ mod tests {
 
     #[test]
     fn only_revocation_lists_are_accepted() {
-        assert!(parse_lists(b"").is_none() && parse_lists(b"<html>").is_none());
+        assert!(parse_crls(b"").is_none() && parse_crls(b"<html>").is_none());
         let other = "-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n";
-        assert!(parse_lists(other.as_bytes()).is_none());
+        assert!(parse_crls(other.as_bytes()).is_none());
     }
 }

@@ -7,7 +7,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use super::error::TlsError;
-use super::pem::{chain, key, roots};
+use super::pem::{read_chain, read_private_key, read_root_store};
 use super::server_auth::Verifier;
 
 /// Files and options of a TLS endpoint, as in the settings.
@@ -23,12 +23,12 @@ pub struct TlsFiles {
     pub verify_peer: bool,
     /// Refuse clients without a certificate.
     pub peer_required: bool,
-    /// Protocol versions with the names of 4.4 (`tlsv1.2`, `tlsv1.3`); empty: both. Older ones are not supported.
+    /// Protocol versions by their names in EMQ X 4.4 (`tlsv1.2`, `tlsv1.3`); empty: both. Older versions are not supported.
     pub versions: Vec<String>,
 }
 
-/// Returns the cryptography for a configuration.
-pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+/// Returns the crypto provider for a rustls configuration.
+pub fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
@@ -38,15 +38,15 @@ pub fn install_provider() {
 }
 
 /// Returns the TLS configuration of a server.
-pub fn server(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
-    let chain = chain(&files.certfile)?;
-    let key = key(&files.keyfile)?;
-    let builder = ServerConfig::builder_with_provider(provider())
+pub fn server_config(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
+    let chain = read_chain(&files.certfile)?;
+    let key = read_private_key(&files.keyfile)?;
+    let builder = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&versions(&files.versions)?)
         .map_err(TlsError::config)?;
-    let builder = match authorities(files)? {
+    let builder = match read_trusted_roots(files)? {
         Some(roots) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
             let verifier = if files.peer_required { verifier } else { verifier.allow_unauthenticated() };
             builder.with_client_cert_verifier(verifier.build().map_err(TlsError::config)?)
         }
@@ -56,13 +56,13 @@ pub fn server(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
     Ok(Arc::new(config))
 }
 
-/// Returns the TLS configuration of a client. Without `verify_peer` any certificate is accepted (`verify_none` of 4.4); links
-/// between nodes still prove the cookie.
-pub fn client(files: &TlsFiles) -> Result<Arc<ClientConfig>, TlsError> {
-    let builder = ClientConfig::builder_with_provider(provider())
+/// Returns the TLS configuration of a client. Without `verify_peer` any certificate is accepted (`verify_none` of 4.4);
+/// nodes still authenticate each other with the cluster cookie.
+pub fn client_config(files: &TlsFiles) -> Result<Arc<ClientConfig>, TlsError> {
+    let builder = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&versions(&files.versions)?)
         .map_err(TlsError::config)?;
-    let builder = match authorities(files)? {
+    let builder = match read_trusted_roots(files)? {
         Some(roots) => builder.with_root_certificates(roots),
         None => builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(None))),
     };
@@ -70,16 +70,16 @@ pub fn client(files: &TlsFiles) -> Result<Arc<ClientConfig>, TlsError> {
         builder.with_no_client_auth()
     } else {
         builder
-            .with_client_auth_cert(chain(&files.certfile)?, key(&files.keyfile)?)
+            .with_client_auth_cert(read_chain(&files.certfile)?, read_private_key(&files.keyfile)?)
             .map_err(TlsError::config)?
     };
     Ok(Arc::new(config))
 }
 
-/// Returns `None` if the other side is not verified.
-fn authorities(files: &TlsFiles) -> Result<Option<RootCertStore>, TlsError> {
+/// Reads the trusted CA certificates. Returns `None` if the other side is not verified.
+fn read_trusted_roots(files: &TlsFiles) -> Result<Option<RootCertStore>, TlsError> {
     let missing = || TlsError::config("verify_peer needs a cacertfile to check against");
-    files.verify_peer.then(|| roots(files.cacertfile.as_ref().ok_or_else(missing)?)).transpose()
+    files.verify_peer.then(|| read_root_store(files.cacertfile.as_ref().ok_or_else(missing)?)).transpose()
 }
 
 fn versions(words: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
@@ -91,7 +91,7 @@ fn versions(words: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, 
         match word.as_str() {
             "tlsv1.3" => versions.push(&rustls::version::TLS13),
             "tlsv1.2" => versions.push(&rustls::version::TLS12),
-            // TLS 1.0 and 1.1 are insecure and not supported. The list that 4.4 ships names them too: ignore them.
+            // Ignore TLS 1.0 and 1.1: they are insecure and not supported, but the list that EMQ X 4.4 ships names them.
             _ => {}
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use config::foreign_file::{self, Expected};
+use config::foreign_file::{self, ExpectedFormat};
 
 /// Reason why TLS could not be set up.
 #[derive(Debug)]
@@ -21,7 +21,8 @@ impl TlsError {
 
     /// The error for a file without the expected PEM block. It names the format that the file has instead.
     pub(super) fn not_pem(path: &Path, cause: impl Display) -> TlsError {
-        let foreign = std::fs::read(path).ok().and_then(|bytes| foreign_file::explain(&bytes, Expected::Pem));
+        let foreign =
+            std::fs::read(path).ok().and_then(|bytes| foreign_file::explain(&bytes, ExpectedFormat::Pem));
         TlsError::file(path, foreign.map_or_else(|| cause.to_string(), |why| format!("{cause}: {why}")))
     }
 

@@ -22,7 +22,7 @@ unsafe extern "C" {
     fn X509_STORE_up_ref(store: *mut sys::X509_STORE) -> c_int;
 }
 
-fn checked(outcome: impl Into<c_long>) -> Result<(), ErrorStack> {
+fn check_return_code(outcome: impl Into<c_long>) -> Result<(), ErrorStack> {
     if outcome.into() == 1 { Ok(()) } else { Err(ErrorStack::get()) }
 }
 
@@ -31,10 +31,12 @@ pub(super) fn set_client_signatures(context: &mut SslContextBuilder, names: &str
     let names = CString::new(names).unwrap_or_default();
     let names = names.as_ptr().cast_mut().cast();
     // SAFETY: the library only reads the names, up to their NUL.
-    checked(unsafe { sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_CLIENT_SIGALGS_LIST, 0, names) })
+    check_return_code(unsafe {
+        sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_CLIENT_SIGALGS_LIST, 0, names)
+    })
 }
 
-/// Limits the certificates of a client. DTLS has the same limit for each handshake message that it reassembles.
+/// Limits the size of a client's certificate chain. In DTLS the limit also applies to each reassembled handshake message.
 pub(super) fn set_chain_bytes_max(context: &mut SslContextBuilder, bytes: u16) {
     // SAFETY: only sets a field; this command takes no pointer.
     unsafe {
@@ -42,34 +44,34 @@ pub(super) fn set_chain_bytes_max(context: &mut SslContextBuilder, bytes: u16) {
     };
 }
 
-/// Frees the buffers for records. With DTLS, `RELEASE_BUFFERS` keeps them after a read that finds nothing.
+/// Frees the record buffers of a connection. With DTLS, `RELEASE_BUFFERS` keeps them after a read that finds no data.
 pub(crate) fn free_buffers<S>(stream: &mut SslStream<S>) {
-    // SAFETY: the stream is borrowed exclusively. The library keeps a buffer that is in use, and allocates the others again.
+    // SAFETY: the stream is borrowed exclusively. OpenSSL keeps a buffer in use, and reallocates freed buffers on demand.
     unsafe { SSL_free_buffers(stream.ssl().as_ptr()) };
 }
 
-/// Returns the length of records that the client has asked for (RFC 6066 §4).
+/// Returns the maximum record length that the client has negotiated (RFC 6066 §4).
 pub(crate) fn max_fragment_length(session: &SslSessionRef) -> Option<usize> {
     // SAFETY: only reads a field.
     let code = unsafe { SSL_SESSION_get_max_fragment_length(session.as_ptr()) };
     (1..=4).contains(&code).then(|| 256 << code)
 }
 
-/// Appends to the chain of the certificate that was set last. Each key type has a chain of its own.
+/// Appends a certificate to the chain of the most recently set certificate. Each key type has its own chain.
 pub(super) fn add_to_chain(context: &mut SslContextBuilder, certificate: &X509Ref) -> Result<(), ErrorStack> {
-    // SAFETY: both live through the call; with the argument 1 the context counts a reference of its own.
-    checked(unsafe {
+    // SAFETY: both pointers are valid during the call; with the argument 1 the context takes its own reference.
+    check_return_code(unsafe {
         sys::SSL_CTX_ctrl(context.as_ptr(), sys::SSL_CTRL_CHAIN_CERT, 1, certificate.as_ptr().cast())
     })
 }
 
 /// Adds a revocation list to a certificate store.
 pub(super) fn add_revocation_list(store: &mut X509StoreBuilderRef, list: &X509Crl) -> Result<(), ErrorStack> {
-    // SAFETY: both live through the call; the store counts a reference of its own.
-    checked(unsafe { X509_STORE_add_crl(store.as_ptr(), list.as_ptr()) })
+    // SAFETY: both pointers are valid during the call; the store takes its own reference.
+    check_return_code(unsafe { X509_STORE_add_crl(store.as_ptr(), list.as_ptr()) })
 }
 
-/// Returns whether a revocation list has version 1 or 2. The parser takes any.
+/// Returns whether a revocation list has version 1 or 2. OpenSSL's parser accepts any version.
 pub(super) fn has_known_version(list: &X509Crl) -> bool {
     // SAFETY: only reads a field.
     matches!(unsafe { X509_CRL_get_version(list.as_ptr()) }, 0 | 1)
@@ -82,7 +84,7 @@ pub(super) fn verify_result(code: c_int) -> X509VerifyResult {
 }
 
 /// Returns another reference to the same store.
-pub(super) fn share(store: &X509StoreRef) -> X509Store {
+pub(super) fn clone_store_ref(store: &X509StoreRef) -> X509Store {
     // SAFETY: the reference that is added here is released when the result is dropped.
     unsafe {
         X509_STORE_up_ref(store.as_ptr());
@@ -93,13 +95,13 @@ pub(super) fn share(store: &X509StoreRef) -> X509Store {
 /// Returns whether a certificate is valid for a host, by its alternative names, or by its common name if it has none.
 pub(super) fn is_for_host(certificate: &X509Ref, host: &str) -> bool {
     let (name, length) = (host.as_ptr().cast(), host.len());
-    // SAFETY: the name comes with its length, which is not the 0 that stands for a C string. The matching name is not requested.
+    // SAFETY: the name is passed with its length, which is not 0 (0 means a C string). The matched name is not requested.
     length > 0
         && unsafe { sys::X509_check_host(certificate.as_ptr(), name, length, 0, std::ptr::null_mut()) == 1 }
 }
 
-/// Returns a time as the type that can be compared.
-pub(super) fn comparable(time: &Asn1GeneralizedTimeRef) -> &Asn1TimeRef {
+/// Converts a GeneralizedTime to an `Asn1Time`, the type that supports comparison.
+pub(super) fn as_asn1_time(time: &Asn1GeneralizedTimeRef) -> &Asn1TimeRef {
     // SAFETY: both are an ASN1_STRING, and a GeneralizedTime is one of the two forms of an ASN1_TIME.
     unsafe { Asn1TimeRef::from_ptr(time.as_ptr().cast()) }
 }
@@ -167,7 +169,7 @@ mod tests {
         builder.set_flags(X509VerifyFlags::CRL_CHECK).unwrap();
         add_revocation_list(&mut builder, &list).unwrap();
         drop(list);
-        let store = share(&builder.build());
+        let store = clone_store_ref(&builder.build());
         let verify =
             |context: &mut openssl::x509::X509StoreContextRef| context.verify_cert().map(|_| context.error());
         let outcome =
@@ -190,7 +192,7 @@ mod tests {
     #[test]
     fn a_generalized_time_can_be_compared() {
         let time = Asn1GeneralizedTime::from_str("19700103000000Z").unwrap();
-        assert_eq!(Asn1Time::from_unix(0).unwrap().diff(comparable(&time)).unwrap().days, 2);
+        assert_eq!(Asn1Time::from_unix(0).unwrap().diff(as_asn1_time(&time)).unwrap().days, 2);
     }
 
     /// Connects a client with a certificate to a server that `prepare` has changed. Returns the server's side and the client's.

@@ -14,7 +14,7 @@ use x509_parser::prelude::{
 /// Maximum length of a user name or client id in MQTT.
 const NAME_BYTES_MAX: usize = u16::MAX as usize;
 
-/// The proof of a client in its handshake.
+/// The credential with which a client has authenticated in its TLS or DTLS handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
     /// The identity of a pre-shared key.
@@ -23,59 +23,59 @@ pub enum Credential {
     Certificate(Vec<u8>),
 }
 
-/// The parts of a certificate that a listener uses as names.
+/// The parts of a client certificate that a listener uses as user name and client id.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Identity {
+pub struct CertNameMapping {
     pub username: Option<CertPart>,
     pub client_id: Option<CertPart>,
-    /// The names let the client in, without a password.
+    /// True if the names from the certificate authenticate the client, without a password.
     pub is_login: bool,
 }
 
 /// The names from a client's certificate.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Names {
+pub struct CertNames {
     pub username: Option<String>,
     pub client_id: Option<String>,
     pub common_name: Option<String>,
     pub subject: Option<String>,
-    /// The certificate lacks the part, or its text is no valid name in MQTT. The client must be refused, or it could choose a
-    /// name itself.
+    /// True if the certificate lacks the configured part, or the part is not a valid MQTT name. The client must be refused,
+    /// or it could choose a name itself.
     pub unusable: bool,
 }
 
-impl Identity {
+impl CertNameMapping {
     /// Returns the names from a credential. A PSK identity counts as a common name and as a subject.
-    pub fn of_credential(&self, credential: &Credential) -> Names {
+    pub fn names_from_credential(&self, credential: &Credential) -> CertNames {
         match credential {
-            Credential::Certificate(der) => self.of_certificate(der),
+            Credential::Certificate(der) => self.names_from_certificate(der),
             Credential::PskIdentity(identity) => {
                 let name = str::from_utf8(identity).ok().filter(|name| !name.is_empty());
-                self.named(|_| Some(name.map(str::to_owned)))
+                self.names_from_parts(|_| Some(name.map(str::to_owned)))
             }
         }
     }
 
     /// Returns the names from a certificate in DER.
-    pub fn of_certificate(&self, der: &[u8]) -> Names {
+    pub fn names_from_certificate(&self, der: &[u8]) -> CertNames {
         let parsed = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok();
         let subject = parsed.as_ref().map(|(_, certificate)| certificate.subject());
-        self.named(|part| Some(part_of(part, der, subject)))
+        self.names_from_parts(|part| Some(cert_part_text(part, der, subject)))
     }
 
     /// Returns the names if a load balancer has passed on only the common name. As in 4.4, it also stands for the distinguished
     /// name.
-    pub fn of_common_name(&self, name: &str) -> Names {
-        self.named(|part| match part {
+    pub fn names_from_common_name(&self, name: &str) -> CertNames {
+        self.names_from_parts(|part| match part {
             CertPart::CommonName | CertPart::DistinguishedName => Some(Some(name.to_owned())),
             CertPart::Der | CertPart::Pem | CertPart::Md5 => None,
         })
     }
 
-    /// `part` returns the text of a part. The inner `None` means that the certificate lacks it, the outer one that it is not
-    /// known.
-    fn named(&self, part: impl Fn(CertPart) -> Option<Option<String>>) -> Names {
-        let mut names = Names::default();
+    /// Builds the names from `part`, which returns the text of a certificate part: `Some(None)` if the certificate lacks
+    /// that part, and `None` if the part is not available here.
+    fn names_from_parts(&self, part: impl Fn(CertPart) -> Option<Option<String>>) -> CertNames {
+        let mut names = CertNames::default();
         for (wanted, name) in [(self.username, &mut names.username), (self.client_id, &mut names.client_id)] {
             match wanted.and_then(&part) {
                 Some(Some(text)) if text.len() <= NAME_BYTES_MAX && !text.contains('\0') => {
@@ -85,14 +85,14 @@ impl Identity {
                 None => {}
             }
         }
-        // A back end may want them, also one that is loaded while the client is connected.
+        // Always keep common name and subject: a back end may need them, even one that is loaded after the client connects.
         names.common_name = part(CertPart::CommonName).flatten();
         names.subject = part(CertPart::DistinguishedName).flatten();
         names
     }
 }
 
-fn part_of(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) -> Option<String> {
+fn cert_part_text(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) -> Option<String> {
     match part {
         // A user name must be text, so DER is encoded like PEM.
         CertPart::Der | CertPart::Pem => Some(STANDARD.encode(der)),
@@ -105,7 +105,7 @@ fn part_of(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) -> Option
             name.as_str().ok().map(str::to_owned)
         }
         CertPart::DistinguishedName => {
-            let parts: Option<Vec<String>> = subject?.iter().map(relative_name).collect();
+            let parts: Option<Vec<String>> = subject?.iter().map(format_rdn).collect();
             // The most specific part comes first [RFC 4514 §2.1].
             let name = parts?.into_iter().rev().collect::<Vec<_>>().join(",");
             (!name.is_empty()).then_some(name)
@@ -113,14 +113,14 @@ fn part_of(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) -> Option
     }
 }
 
-fn relative_name(name: &RelativeDistinguishedName<'_>) -> Option<String> {
-    name.iter().map(attribute).collect::<Option<Vec<_>>>().map(|all| all.join("+"))
+fn format_rdn(name: &RelativeDistinguishedName<'_>) -> Option<String> {
+    name.iter().map(format_attribute).collect::<Option<Vec<_>>>().map(|all| all.join("+"))
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+fn format_attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let oid = attribute.attr_type().to_id_string();
-    let value = escaped(attribute.as_str().ok()?);
-    // The names of 4.4, where it has one.
+    let value = escape_dn_value(attribute.as_str().ok()?);
+    // Use the attribute's short name from EMQ X 4.4, if there is one.
     let word = match oid.as_str() {
         "2.5.4.3" => "CN",
         "2.5.4.4" => "SN",
@@ -144,7 +144,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
 }
 
 /// Escapes the characters with a meaning in a distinguished name [RFC 4514 §2.4].
-fn escaped(value: &str) -> String {
+fn escape_dn_value(value: &str) -> String {
     let last = value.chars().count().saturating_sub(1);
     let mut text = String::with_capacity(value.len());
     for (at, c) in value.chars().enumerate() {
@@ -173,8 +173,8 @@ mod tests {
     }
 
     fn username(part: CertPart, der: &[u8]) -> Option<String> {
-        let names =
-            Identity { username: Some(part), client_id: None, ..Identity::default() }.of_certificate(der);
+        let names = CertNameMapping { username: Some(part), client_id: None, ..CertNameMapping::default() }
+            .names_from_certificate(der);
         assert!(!names.unusable && names.client_id.is_none());
         names.username
     }
@@ -198,28 +198,31 @@ mod tests {
 
     #[test]
     fn a_missing_or_invalid_part_makes_a_certificate_unusable() {
-        let both = Identity {
+        let both = CertNameMapping {
             username: Some(CertPart::CommonName),
             client_id: Some(CertPart::CommonName),
-            ..Identity::default()
+            ..CertNameMapping::default()
         };
         let nameless = certificate(&[(DnType::OrganizationName, "Flock")]);
-        assert!(both.of_certificate(&nameless).unusable);
-        let whole =
-            Identity { username: Some(CertPart::DistinguishedName), client_id: None, ..Identity::default() };
-        assert!(whole.of_certificate(&certificate(&[])).unusable);
+        assert!(both.names_from_certificate(&nameless).unusable);
+        let whole = CertNameMapping {
+            username: Some(CertPart::DistinguishedName),
+            client_id: None,
+            ..CertNameMapping::default()
+        };
+        assert!(whole.names_from_certificate(&certificate(&[])).unusable);
         for strange in ["a\0b", &"x".repeat(70_000)] {
-            let names = both.of_certificate(&certificate(&[(DnType::CommonName, strange)]));
+            let names = both.names_from_certificate(&certificate(&[(DnType::CommonName, strange)]));
             assert!(names.unusable && names.username.is_none() && names.client_id.is_none());
         }
-        assert!(both.of_certificate(b"no certificate").unusable);
+        assert!(both.names_from_certificate(b"no certificate").unusable);
     }
 
     #[test]
     fn a_load_balancer_passes_on_only_the_common_name() {
         let names = |part| {
-            Identity { username: Some(part), client_id: None, ..Identity::default() }
-                .of_common_name("ann")
+            CertNameMapping { username: Some(part), client_id: None, ..CertNameMapping::default() }
+                .names_from_common_name("ann")
                 .username
         };
         assert_eq!(names(CertPart::CommonName).as_deref(), Some("ann"));

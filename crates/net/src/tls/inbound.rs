@@ -1,5 +1,5 @@
-//! TLS with a client on a non-blocking socket. The ClientHello decides which library serves it (docs/dev/adr/0028). The libraries
-//! only turn bytes into bytes; the socket and the buffers are here, and an idle client has no buffer.
+//! TLS with a client on a non-blocking socket. The ClientHello decides whether rustls or OpenSSL serves the client
+//! (docs/dev/adr/0028). The libraries do no I/O; this module owns the socket and the buffers. An idle client has no buffer.
 
 mod by_openssl;
 mod by_rustls;
@@ -12,28 +12,28 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
 use super::listener::StreamTls;
-use super::weak::Weaknesses;
+use super::weak::TlsWeaknesses;
 use crate::pieces;
 use crate::socket::Socket;
-use crate::wire::{invalid, retry, write_some};
+use crate::wire::{invalid_data_error, retry_on_interrupt, write_some};
 use by_openssl::OpensslEngine;
 use by_rustls::RustlsEngine;
-use hello::Hello;
+use hello::ClientHelloKind;
 
 /// Maximum length of plain text in one record.
 const RECORD_BYTES: usize = 16 << 10;
 /// Maximum plain text of one write to the socket.
 const WRITE_BYTES: usize = 4 * RECORD_BYTES;
-/// Least and most bytes that one read asks of the socket.
+/// Minimum and maximum number of bytes that one read requests from the socket.
 const READ_BYTES: (usize, usize) = (4 << 10, 64 << 10);
-/// Limit for a client that provokes alerts and does not read them. A flight of the handshake is shorter.
+/// Maximum number of unsent bytes, against a client that provokes alerts and never reads. A handshake flight is shorter.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
 
 thread_local! {
     static INPUT: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES.1]);
     /// The plain text of one record, joined from several pieces.
     static RECORD: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// Records for the socket.
+    /// Encrypted records that are ready to be written to the socket.
     static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -44,9 +44,9 @@ pub struct InboundTls {
     unread: Vec<u8>,
     /// Encrypted bytes that the socket has not taken: at most the records of one write, or one flight of the handshake.
     unsent: Vec<u8>,
-    /// The last read has taken all input of the socket, so an event announces any more.
+    /// True if the last read has emptied the socket, so new input will trigger a readiness event.
     is_drained: bool,
-    /// The end of the input, which a read reports after the plain text before it.
+    /// The end of input or an error. A read reports it only after all plain text that came before it.
     end: Option<io::Result<()>>,
 }
 
@@ -56,28 +56,29 @@ enum State {
         config: Arc<StreamTls>,
         received: Vec<u8>,
     },
-    Served(Box<dyn Engine>),
+    Served(Box<dyn TlsEngine>),
 }
 
-/// The server side of a connection in one of the libraries. Records for the client are appended to `output`.
-trait Engine: Send + Sync {
-    /// Takes all of `input`. Returns false if the client has ended the stream. Not to be called again after that, or after an error.
+/// The server side of a TLS connection in rustls or OpenSSL. Records for the client are appended to `output`.
+trait TlsEngine: Send + Sync {
+    /// Processes all of `input`. Returns false if the client has ended the stream. Must not be called after that or an
+    /// error.
     fn receive(
         &mut self,
         input: &mut [u8],
-        text: &mut PlainText<'_>,
+        text: &mut PlainTextSink<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool>;
     fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()>;
     /// Sends close_notify.
     fn close(&mut self, output: &mut Vec<u8>);
     fn is_handshaking(&self) -> bool;
-    fn is_below_1_2(&self) -> bool;
+    fn is_older_than_tls_1_2(&self) -> bool;
     fn peer_certificate(&self) -> Option<Vec<u8>>;
 }
 
-/// The destination of decrypted bytes: the buffer of a read, and behind it an overflow.
-struct PlainText<'a> {
+/// The destination of decrypted bytes: the caller's read buffer, and an overflow buffer for the bytes that do not fit.
+struct PlainTextSink<'a> {
     buffer: &'a mut [u8],
     count: usize,
     overflow: Vec<u8>,
@@ -93,13 +94,13 @@ impl InboundTls {
         &mut self.socket
     }
 
-    fn engine(&self) -> Option<&dyn Engine> {
+    fn engine(&self) -> Option<&dyn TlsEngine> {
         let State::Served(engine) = &self.state else { return None };
         Some(&**engine)
     }
 
     pub fn is_handshaking(&self) -> bool {
-        self.engine().is_none_or(Engine::is_handshaking)
+        self.engine().is_none_or(TlsEngine::is_handshaking)
     }
 
     /// Returns the client's certificate as DER; `None` if there is none.
@@ -107,11 +108,11 @@ impl InboundTls {
         self.engine()?.peer_certificate()
     }
 
-    /// Returns the outdated parts of the client's TLS.
-    pub fn weaknesses(&self) -> Weaknesses {
-        let of_certificate = self.peer_certificate().map(|der| Weaknesses::of_certificate(&der));
-        Weaknesses {
-            version: self.engine().is_some_and(Engine::is_below_1_2),
+    /// Returns the outdated algorithms and parameters that the client's TLS connection uses.
+    pub fn weaknesses(&self) -> TlsWeaknesses {
+        let of_certificate = self.peer_certificate().map(|der| TlsWeaknesses::from_certificate(&der));
+        TlsWeaknesses {
+            version: self.engine().is_some_and(TlsEngine::is_older_than_tls_1_2),
             ..of_certificate.unwrap_or_default()
         }
     }
@@ -120,17 +121,17 @@ impl InboundTls {
         !self.unsent.is_empty()
     }
 
-    pub fn may_hold_more(&self) -> bool {
+    pub fn may_have_buffered_input(&self) -> bool {
         !self.is_drained || !self.unread.is_empty() || self.end.is_some()
     }
 
-    /// Reads like [`crate::wire::Wire::read_within`]. Returns 0 if the client has ended the stream.
-    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
+    /// Reads like [`crate::wire::Wire::read_bounded`]. Returns 0 if the client has ended the stream.
+    pub(crate) fn read_bounded(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
         if !self.unread.is_empty() {
             let count = buffer.len().min(self.unread.len());
             buffer[..count].copy_from_slice(&self.unread[..count]);
             self.unread = self.unread.split_off(count);
-            // This read may be the answer to an event of the socket, which does not come again.
+            // This read may have consumed a readiness event, which is not repeated, so the socket may still have input.
             self.is_drained = false;
             return Ok(count);
         }
@@ -145,8 +146,8 @@ impl InboundTls {
         Err(io::ErrorKind::Interrupted.into())
     }
 
-    /// See [`crate::stream::Stream::shake_hands`].
-    pub fn shake_hands(&mut self) -> io::Result<bool> {
+    /// Advances the handshake. See [`crate::stream::Stream::advance_handshake`].
+    pub fn advance_handshake(&mut self) -> io::Result<bool> {
         while self.is_handshaking() {
             if self.has_ended()? {
                 return Ok(false);
@@ -156,32 +157,32 @@ impl InboundTls {
         Ok(true)
     }
 
-    /// Returns whether the input has ended. An error that has ended it is returned once.
+    /// Returns whether the input has ended. If an error has ended the input, that error is returned once.
     fn has_ended(&mut self) -> io::Result<bool> {
         self.end.as_mut().map_or(Ok(false), |end| std::mem::replace(end, Ok(())).map(|()| true))
     }
 
     /// Reads the socket once, and returns the length of the plain text in `buffer`.
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // The socket reports that it is writable only after it has refused something, so unsent bytes must be offered to it. A
-        // broken socket fails the read too, after its last input.
-        let _ = self.push();
+        // Flush first: the socket signals that it is writable only after a write has blocked. The error can be ignored,
+        // because a broken socket also fails the read, after its last input.
+        let _ = self.flush_unsent();
         INPUT.with_borrow_mut(|input| {
             let input = &mut input[..buffer.len().clamp(READ_BYTES.0, READ_BYTES.1)];
-            let count = retry(|| self.socket.read(input))?;
+            let count = retry_on_interrupt(|| self.socket.read(input))?;
             self.is_drained = count < input.len();
             if count == 0 {
-                // Packets have their own length, so an end without close_notify cannot truncate one unnoticed.
+                // MQTT packets carry their own length, so an end without close_notify cannot truncate a packet unnoticed.
                 self.end = Some(Ok(()));
                 return Ok(0);
             }
-            let mut text = PlainText { buffer, count: 0, overflow: std::mem::take(&mut self.unread) };
+            let mut text = PlainTextSink { buffer, count: 0, overflow: std::mem::take(&mut self.unread) };
             let (outcome, _) =
-                self.transmit(|state, output| state.receive(&mut input[..count], &mut text, output));
+                self.run_and_send(|state, output| state.receive(&mut input[..count], &mut text, output));
             self.unread = text.overflow;
             self.end = match outcome {
                 Ok(true) if self.unsent.len() > UNSENT_BYTES_MAX => {
-                    Some(Err(invalid("the client does not read")))
+                    Some(Err(invalid_data_error("the client does not read")))
                 }
                 Ok(true) => None,
                 outcome => Some(outcome.map(drop)),
@@ -191,13 +192,14 @@ impl InboundTls {
     }
 
     pub fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        if !self.push()? || self.is_handshaking() {
+        if !self.flush_unsent()? || self.is_handshaking() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let (mut taken, length) = (0, pieces::length(pieces));
+        let (mut taken, length) = (0, pieces::total_length(pieces));
         while taken < length && !self.has_unsent() {
             let end = length.min(taken + WRITE_BYTES);
-            let (encrypted, written) = self.transmit(|state, output| state.send(pieces, taken..end, output));
+            let (encrypted, written) =
+                self.run_and_send(|state, output| state.send(pieces, taken..end, output));
             encrypted.and(written)?;
             taken = end;
         }
@@ -205,16 +207,16 @@ impl InboundTls {
     }
 
     pub fn finish(&mut self) {
-        let _ = self.push();
-        let _ = self.transmit(|state, output| {
+        let _ = self.flush_unsent();
+        let _ = self.run_and_send(|state, output| {
             if let State::Served(engine) = state {
                 engine.close(output);
             }
         });
     }
 
-    /// Runs a step, and sends or keeps its records. Returns the results of both.
-    fn transmit<T>(&mut self, step: impl FnOnce(&mut State, &mut Vec<u8>) -> T) -> (T, io::Result<()>) {
+    /// Runs `step`, then sends the TLS records that it has produced, or buffers them. Returns the results of both.
+    fn run_and_send<T>(&mut self, step: impl FnOnce(&mut State, &mut Vec<u8>) -> T) -> (T, io::Result<()>) {
         OUTPUT.with_borrow_mut(|output| {
             output.clear();
             let outcome = step(&mut self.state, output);
@@ -224,7 +226,7 @@ impl InboundTls {
     }
 
     /// Sends unsent bytes. Returns true if none are left.
-    pub fn push(&mut self) -> io::Result<bool> {
+    pub fn flush_unsent(&mut self) -> io::Result<bool> {
         if let sent @ 1.. = write_some(&mut self.socket, &self.unsent)? {
             self.unsent = self.unsent.split_off(sent);
         }
@@ -233,13 +235,15 @@ impl InboundTls {
 }
 
 impl State {
-    /// Appends the records for a range of the pieces.
+    /// Encrypts a byte range of `pieces`, and appends the TLS records to `output`.
     fn send(&mut self, pieces: &[IoSlice<'_>], range: Range<usize>, output: &mut Vec<u8>) -> io::Result<()> {
         let State::Served(engine) = self else { return Err(io::ErrorKind::NotConnected.into()) };
         RECORD.with_borrow_mut(|record| {
             range.clone().step_by(RECORD_BYTES).try_for_each(|start| {
-                engine
-                    .send(pieces::joined(pieces, start..range.end.min(start + RECORD_BYTES), record), output)
+                engine.send(
+                    pieces::contiguous_range(pieces, start..range.end.min(start + RECORD_BYTES), record),
+                    output,
+                )
             })
         })
     }
@@ -247,7 +251,7 @@ impl State {
     fn receive(
         &mut self,
         input: &mut [u8],
-        text: &mut PlainText<'_>,
+        text: &mut PlainTextSink<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool> {
         let (config, received) = match self {
@@ -255,10 +259,11 @@ impl State {
             State::Greeting { config, received } => (config, received),
         };
         received.extend_from_slice(input);
-        match (Hello::of(received), &config.rustls) {
-            (Hello::Incomplete, _) => return Ok(true),
-            (Hello::Ordinary, Some(config)) => {
-                // Only rustls knows all that it refuses. The client has seen nothing yet, so OpenSSL can still take over.
+        match (ClientHelloKind::classify(received), &config.rustls) {
+            (ClientHelloKind::Incomplete, _) => return Ok(true),
+            (ClientHelloKind::Ordinary, Some(config)) => {
+                // Try rustls first, as only it knows what it refuses. Nothing has been sent yet, so OpenSSL can still take
+                // over.
                 let mut engine = RustlsEngine::new(config.clone())?;
                 if let Ok(is_open) = engine.receive(&mut received.clone(), text, output) {
                     *self = State::Served(Box::new(engine));
@@ -266,7 +271,7 @@ impl State {
                 }
                 output.clear();
             }
-            (Hello::Ordinary | Hello::Special, _) => {}
+            (ClientHelloKind::Ordinary | ClientHelloKind::Special, _) => {}
         }
         let mut engine = OpensslEngine::new(&config.openssl)?;
         let outcome = engine.receive(received, text, output);
@@ -275,7 +280,7 @@ impl State {
     }
 }
 
-impl PlainText<'_> {
+impl PlainTextSink<'_> {
     fn append(&mut self, text: &[u8]) {
         let (fitting, rest) = text.split_at(text.len().min(self.buffer.len() - self.count));
         self.buffer[self.count..][..fitting.len()].copy_from_slice(fitting);
@@ -302,7 +307,7 @@ mod tests {
         let openssl = SslContext::builder(SslMethod::tls_server()).unwrap().build();
         let mut tls = InboundTls::accept(socket.into(), Arc::new(StreamTls { rustls: None, openssl }));
         (tls.unread, tls.is_drained) = (b"rest".to_vec(), true);
-        assert_eq!(tls.read_within(&mut [0; 100], 1).unwrap(), 4);
-        assert!(tls.may_hold_more(), "more input may have come since the socket was read");
+        assert_eq!(tls.read_bounded(&mut [0; 100], 1).unwrap(), 4);
+        assert!(tls.may_have_buffered_input(), "more input may have come since the socket was read");
     }
 }

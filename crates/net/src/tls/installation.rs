@@ -1,7 +1,7 @@
-//! Certificates for the first start: an authority of this installation, a server and a client certificate, so that TLS listeners
-//! work at once.
+//! Generates certificates at the first start, so that TLS listeners work at once: a CA for this installation, a server
+//! certificate and a client certificate.
 //!
-//! They are created only if the directory does not exist. Files of an operator are never changed.
+//! The certificates are created only if their directory does not exist. An operator's files are never changed.
 
 use std::fs;
 use std::io::{self, Write};
@@ -50,7 +50,7 @@ const AUTHORITY: &str = "FlockMQ installation";
 ///
 /// # Errors
 /// The directory cannot be written. Nothing is left behind.
-pub fn ensure(dir: &Path, names: &[String]) -> io::Result<bool> {
+pub fn create_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
     if dir.symlink_metadata().is_ok() {
         return Ok(false);
     }
@@ -62,25 +62,27 @@ pub fn ensure(dir: &Path, names: &[String]) -> io::Result<bool> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => fs::DirBuilder::new().recursive(true).mode(0o755).create(staging)?,
     }
-    let made = fill(staging, names).and_then(|()| fs::rename(staging, dir));
+    let made = write_certificates(staging, names).and_then(|()| fs::rename(staging, dir));
     if made.is_err() {
         let _ = fs::remove_dir_all(staging);
     }
     made.map(|()| true)
 }
 
-fn fill(dir: &Path, names: &[String]) -> io::Result<()> {
-    let authority = authority().map_err(io::Error::other)?;
+fn write_certificates(dir: &Path, names: &[String]) -> io::Result<()> {
+    let authority = create_ca().map_err(io::Error::other)?;
     write(dir, "cacert.pem", 0o644, &authority.pem())?;
     let mut server: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
     server.extend(names.iter().filter(|name| !name.is_empty()).cloned());
     server.sort();
     server.dedup();
     let purposes = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let (cert, key) = issue(&authority, "Server", &server, &purposes).map_err(io::Error::other)?;
+    let (cert, key) =
+        issue_certificate(&authority, "Server", &server, &purposes).map_err(io::Error::other)?;
     write(dir, "cert.pem", 0o644, &cert)?;
     write(dir, "key.pem", 0o600, &key)?;
-    let (cert, key) = issue(&authority, "Client", &[], &purposes[1..]).map_err(io::Error::other)?;
+    let (cert, key) =
+        issue_certificate(&authority, "Client", &[], &purposes[1..]).map_err(io::Error::other)?;
     write(dir, "client-cert.pem", 0o644, &cert)?;
     write(dir, "client-key.pem", 0o600, &key)
 }
@@ -90,32 +92,32 @@ fn write(dir: &Path, name: &str, mode: u32, text: &str) -> io::Result<()> {
     file.write_all(text.as_bytes())
 }
 
-fn params(name: &str) -> CertificateParams {
+fn base_cert_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "FlockMQ");
     params.distinguished_name.push(DnType::CommonName, name);
-    // One day earlier, for clients whose clock is slow.
+    // The validity starts one day early, for clients whose clock is behind.
     let now = SystemTime::now();
     params.not_before = (now - Duration::from_secs(86_400)).into();
     params.not_after = (now + Duration::from_secs(VALID_DAYS * 86_400)).into();
     params
 }
 
-fn authority() -> Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error> {
-    let mut params = params(AUTHORITY);
+fn create_ca() -> Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error> {
+    let mut params = base_cert_params(AUTHORITY);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     CertifiedIssuer::self_signed(params, KeyPair::generate()?)
 }
 
-fn issue(
+fn issue_certificate(
     authority: &CertifiedIssuer<'static, KeyPair>,
     name: &str,
     hosts: &[String],
     purposes: &[ExtendedKeyUsagePurpose],
 ) -> Result<(String, String), rcgen::Error> {
-    let mut params = params(name);
+    let mut params = base_cert_params(name);
     for host in hosts {
         params.subject_alt_names.push(match host.parse() {
             Ok(ip) => SanType::IpAddress(ip),
@@ -130,13 +132,13 @@ fn issue(
     Ok((cert.pem(), key.serialize_pem()))
 }
 
-/// Returns a self-signed RSA certificate if `own` is a test certificate. That of EMQ X 4.4 is RSA, and its only suites with
-/// pre-shared keys for DTLS need one.
-pub(super) fn rsa_beside(own: &ServerCertificate) -> Option<&'static ServerCertificate> {
+/// Returns an additional self-signed RSA certificate if `own` is a generated test certificate. The test certificate of EMQ X
+/// 4.4 is RSA, and its only pre-shared-key suites for DTLS need an RSA certificate.
+pub(super) fn fallback_rsa_certificate(own: &ServerCertificate) -> Option<&'static ServerCertificate> {
     static RSA: LazyLock<Option<ServerCertificate>> = LazyLock::new(|| {
         let key = PKey::from_rsa(Rsa::generate(2048).ok()?).ok()?;
         let pair = KeyPair::try_from(key.private_key_to_pkcs8().ok()?).ok()?;
-        let certificate = X509::from_der(params("Server").self_signed(&pair).ok()?.der()).ok()?;
+        let certificate = X509::from_der(base_cert_params("Server").self_signed(&pair).ok()?.der()).ok()?;
         Some(ServerCertificate { chain: vec![certificate], key })
     });
     let is_for_tests =
@@ -144,8 +146,8 @@ pub(super) fn rsa_beside(own: &ServerCertificate) -> Option<&'static ServerCerti
     if is_for_tests { RSA.as_ref() } else { None }
 }
 
-/// Reads the first certificate of a PEM file, which a listener uses. `None` if the file has none.
-pub fn read(listener: &str, path: &Path) -> Option<Certificate> {
+/// Reads the details of the first certificate in a listener's PEM file. `None` if the file has no certificate.
+pub fn read_certificate_info(listener: &str, path: &Path) -> Option<Certificate> {
     let der = CertificateDer::from_pem_file(path).ok()?;
     let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
     let milliseconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000;
@@ -185,14 +187,14 @@ mod tests {
     fn a_missing_directory_is_filled_and_keys_are_private() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("etc/certs");
-        assert!(ensure(&dir, &["s1.emqx.io".to_owned(), "10.0.0.1".to_owned()]).unwrap());
+        assert!(create_if_missing(&dir, &["s1.emqx.io".to_owned(), "10.0.0.1".to_owned()]).unwrap());
         let mode = |name: &str| fs::metadata(dir.join(name)).unwrap().permissions().mode() & 0o777;
-        let certificate = read("mqtt:ssl:external", &dir.join("cert.pem")).unwrap();
+        let certificate = read_certificate_info("mqtt:ssl:external", &dir.join("cert.pem")).unwrap();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as u64;
         assert!(certificate.not_before < now && certificate.not_after > now);
         assert_eq!(certificate.names, ["10.0.0.1", "127.0.0.1", "::1", "localhost", "s1.emqx.io"]);
         assert_eq!(certificate.subject, "O=FlockMQ, CN=Server");
-        assert_eq!(read("mqtt:ssl:external", &dir.join("key.pem")), None);
+        assert_eq!(read_certificate_info("mqtt:ssl:external", &dir.join("key.pem")), None);
         assert_eq!((mode("key.pem"), mode("client-key.pem"), mode("cert.pem")), (0o600, 0o600, 0o644));
         let files = crate::tls::TlsFiles {
             certfile: dir.join("cert.pem"),
@@ -203,14 +205,14 @@ mod tests {
             versions: Vec::new(),
         };
         crate::tls::install_provider();
-        crate::tls::server(&files).unwrap();
+        crate::tls::server_config(&files).unwrap();
         assert!(!root.path().join("etc/certs.new").exists());
     }
 
     #[test]
     fn an_existing_directory_is_not_changed() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!ensure(dir.path(), &[]).unwrap());
+        assert!(!create_if_missing(dir.path(), &[]).unwrap());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use rustls::Connection;
 
 use crate::socket::Socket;
-use crate::wire::retry;
+use crate::wire::retry_on_interrupt;
 
 /// Maximum bytes of plain text that TLS buffers. The link limits its own queue.
 const WAITING_BYTES_MAX: usize = 64 << 10;
@@ -34,7 +34,7 @@ impl LinkTls {
         self.tls.wants_write()
     }
 
-    pub fn push(&mut self) -> io::Result<bool> {
+    pub fn flush_unsent(&mut self) -> io::Result<bool> {
         while self.tls.wants_write() {
             match self.tls.write_tls(&mut self.socket) {
                 Ok(_) => {}
@@ -46,33 +46,33 @@ impl LinkTls {
         Ok(true)
     }
 
-    /// Reads like [`crate::wire::Wire::read_within`].
-    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
+    /// Reads like [`crate::wire::Wire::read_bounded`].
+    pub(crate) fn read_bounded(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
         for _ in 0..empty_records_max {
             match self.tls.reader().read(buffer) {
                 Ok(n) => return Ok(n),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                // Frames have their own length, so a connection that ends without close_notify cannot truncate one unnoticed.
+                // Frames carry their own length, so an end without close_notify cannot truncate a frame unnoticed.
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(e) => return Err(e),
             }
-            if retry(|| self.tls.read_tls(&mut self.socket))? == 0 {
+            if retry_on_interrupt(|| self.tls.read_tls(&mut self.socket))? == 0 {
                 return Ok(0);
             }
             let outcome = self.tls.process_new_packets();
             // There may be an alert or an answer of the handshake to send.
-            self.push()?;
+            self.flush_unsent()?;
             outcome.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
         }
         Err(io::ErrorKind::Interrupted.into())
     }
 
     pub fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        // The socket reports that it is writable only after it has refused something. If it takes everything that TLS held, there
-        // is space again, but no event will follow: try once more.
+        // The socket signals that it is writable only after a write has blocked. If the socket takes all bytes that TLS has
+        // buffered, there is space again but no event will follow, so try a second time.
         for _ in 0..2 {
             let taken = self.tls.writer().write_vectored(pieces)?;
-            let is_through = self.push()?;
+            let is_through = self.flush_unsent()?;
             if taken > 0 || pieces.iter().all(|p| p.is_empty()) {
                 return Ok(taken);
             }
@@ -85,7 +85,7 @@ impl LinkTls {
 
     pub fn finish(&mut self) {
         self.tls.send_close_notify();
-        let _ = self.push();
+        let _ = self.flush_unsent();
     }
 }
 

@@ -10,11 +10,11 @@ use openssl::x509::{X509, X509Ref};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::certificates::{ServerCertificate, chain};
+use super::certificates::{ServerCertificate, read_chain};
 use super::client_auth::{ClientAuth, Verifier};
 use super::error::TlsError;
-use super::psk::Keys;
-use super::suites::Suites;
+use super::psk::PreSharedKeys;
+use super::suites::VersionsAndCiphers;
 use super::{openssl_config, rustls_config};
 
 /// The application protocol (ALPN) that a QUIC client must name.
@@ -26,12 +26,12 @@ pub(super) const SESSIONS_MAX: u16 = 1024;
 /// TLS settings of a listener. The files are read each time a configuration is made.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerTls {
-    /// Certificate chains with their keys, PEM. A client that names the server (SNI) gets the first one that is valid for the
-    /// name. All others get the first.
+    /// Certificate chains with their keys, PEM. A client that sends a server name (SNI) gets the first certificate that is
+    /// valid for that name. All other clients get the first certificate.
     pub certificates: Vec<(PathBuf, PathBuf)>,
     /// Password for encrypted keys.
     pub password: Option<Secret>,
-    /// Certificates of authorities, PEM, for completing the chains.
+    /// PEM file with CA certificates, used to complete the certificate chains.
     pub cacertfile: Option<PathBuf>,
     /// DTLS 1.2 instead of TLS.
     pub is_datagram: bool,
@@ -39,7 +39,7 @@ pub struct ListenerTls {
     pub versions: Vec<String>,
     /// Cipher suites by their OpenSSL or IANA names, in order of preference; empty: the defaults.
     pub ciphers: Vec<String>,
-    /// Whether the order of the listener decides, not the client's.
+    /// Whether the listener's order of cipher suites takes precedence over the client's.
     pub prefers_own_order: bool,
     /// Pre-shared keys, if they are enabled.
     pub psk: Option<Psk>,
@@ -51,7 +51,7 @@ pub struct ListenerTls {
     pub stapled: Option<OcspStapling>,
     /// Rules for client certificates; `None`: clients need none.
     pub client_auth: Option<ClientAuth>,
-    /// The certificates of the last configuration.
+    /// The certificates of the last configuration that was built successfully.
     pub last_valid: Arc<Mutex<Option<Vec<ServerCertificate>>>>,
 }
 
@@ -64,33 +64,33 @@ pub struct OcspStapling {
     pub url: String,
     /// Interval between requests.
     pub every: Duration,
-    /// Time for a request.
+    /// Timeout of an OCSP request.
     pub limit: Duration,
-    pub staple: Arc<Staple>,
+    pub staple: Arc<OcspStaple>,
 }
 
 /// The certificate that needs an OCSP response, and the last response.
 #[derive(Debug, Default)]
-pub struct Staple {
+pub struct OcspStaple {
     pub certificate: watch::Sender<Option<X509>>,
     response: Mutex<Option<OcspResponse>>,
 }
 
 #[derive(Clone, Debug)]
 struct OcspResponse {
-    /// The listener may have another one by now.
+    /// The certificate that this response is about. The listener may have a different certificate by now.
     certificate: X509,
     der: Vec<u8>,
     expires_at: SystemTime,
 }
 
-impl Staple {
-    pub fn keep(&self, certificate: X509, der: Vec<u8>, expires_at: SystemTime) {
+impl OcspStaple {
+    pub fn store_response(&self, certificate: X509, der: Vec<u8>, expires_at: SystemTime) {
         *self.response.lock() = Some(OcspResponse { certificate, der, expires_at });
     }
 
-    /// Takes the response of earlier settings, so that clients get one until the next is fetched.
-    pub fn inherit(&self, earlier: &Staple) {
+    /// Copies the OCSP response from the previous settings, so that stapling continues until the next fetch.
+    pub fn inherit_response(&self, earlier: &OcspStaple) {
         self.response.lock().clone_from(&earlier.response.lock());
     }
 
@@ -112,45 +112,45 @@ pub enum ServerTls {
     Datagram(SslContext),
 }
 
-/// The same settings in both libraries (docs/dev/adr/0028).
+/// The TLS configuration of a listener for both libraries, rustls and OpenSSL (docs/dev/adr/0028).
 pub struct StreamTls {
-    /// `None` if the settings or the keys leave rustls no clients.
+    /// `None` if rustls cannot serve any client with these settings or keys.
     pub rustls: Option<Arc<rustls::ServerConfig>>,
     pub openssl: SslContext,
 }
 
 /// Contents of the files that the settings name.
-pub(super) struct Files {
+pub(super) struct LoadedTlsFiles {
     pub own: Vec<ServerCertificate>,
     pub verifier: Option<Arc<Verifier>>,
-    pub keys: Option<Keys>,
+    pub keys: Option<PreSharedKeys>,
 }
 
 impl ListenerTls {
     /// Reads the files and makes a configuration.
-    pub fn config(&self, is_quic: bool) -> Result<ServerTls, TlsError> {
+    pub fn build_config(&self, is_quic: bool) -> Result<ServerTls, TlsError> {
         // Check the settings first: an operator cannot repair them by replacing files.
-        let suites = Suites::new(self)?;
-        self.config_with(self.read_own()?, &suites, is_quic)
+        let suites = VersionsAndCiphers::new(self)?;
+        self.build_config_with(self.read_server_certificates()?, &suites, is_quic)
     }
 
-    /// Makes a configuration with the last valid certificates, and the other files as they are now. A renewal that is stuck must
-    /// not hold up revocations.
+    /// Builds a configuration with the last valid certificates and the current contents of the other files. A failed
+    /// certificate renewal must not delay new revocation lists.
     pub fn config_with_last_certificates(&self, is_quic: bool) -> Option<ServerTls> {
         let own = self.last_valid.lock().clone()?;
-        self.config_with(own, &Suites::new(self).ok()?, is_quic).ok()
+        self.build_config_with(own, &VersionsAndCiphers::new(self).ok()?, is_quic).ok()
     }
 
-    fn config_with(
+    fn build_config_with(
         &self,
         own: Vec<ServerCertificate>,
-        suites: &Suites,
+        suites: &VersionsAndCiphers,
         is_quic: bool,
     ) -> Result<ServerTls, TlsError> {
-        let files = Files {
+        let files = LoadedTlsFiles {
             own: own.clone(),
-            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
-            keys: self.psk.as_ref().map(Keys::read).transpose()?,
+            verifier: self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?.map(Arc::new),
+            keys: self.psk.as_ref().map(PreSharedKeys::read).transpose()?,
         };
         if let Some((psk, keys)) = self.psk.as_ref().zip(files.keys.as_ref()) {
             for fault in &keys.faults {
@@ -190,15 +190,16 @@ impl ListenerTls {
             .collect()
     }
 
-    /// A resumed session would skip the check of the client's certificate, which may have expired or been revoked.
+    /// Returns whether sessions may be resumed. Not with client certificates: resumption skips the expiry and revocation
+    /// checks.
     pub(super) fn resumes_sessions(&self) -> bool {
         self.resumption && self.client_auth.is_none()
     }
 
-    fn read_own(&self) -> Result<Vec<ServerCertificate>, TlsError> {
+    fn read_server_certificates(&self) -> Result<Vec<ServerCertificate>, TlsError> {
         let password = self.password.as_ref().map(Secret::reveal);
         // Without `verify_peer` the authorities only complete the chains, so an unusable file is ignored.
-        let authorities = self.cacertfile.as_ref().and_then(|file| chain(file).ok()).unwrap_or_default();
+        let authorities = self.cacertfile.as_ref().and_then(|file| read_chain(file).ok()).unwrap_or_default();
         let own = self
             .certificates
             .iter()
@@ -209,7 +210,7 @@ impl ListenerTls {
     /// Returns the names in `ciphers` that are no supported cipher suite.
     pub fn unknown_ciphers(&self) -> Vec<&str> {
         let psk = self.psk.iter().flat_map(|psk| &psk.ciphers);
-        let mut is_known = Suites::known();
+        let mut is_known = VersionsAndCiphers::known_suite_predicate();
         self.ciphers.iter().chain(psk).map(String::as_str).filter(|name| !is_known(name)).collect()
     }
 }
@@ -222,10 +223,10 @@ mod tests {
     fn a_response_is_stapled_until_it_expires() {
         let made = rcgen::generate_simple_self_signed(["a".to_owned()]).expect("a certificate");
         let certificate = X509::from_der(made.cert.der()).expect("DER");
-        let (staple, hour) = (Staple::default(), Duration::from_secs(3600));
-        staple.keep(certificate.clone(), vec![1], SystemTime::now() + hour);
+        let (staple, hour) = (OcspStaple::default(), Duration::from_secs(3600));
+        staple.store_response(certificate.clone(), vec![1], SystemTime::now() + hour);
         assert_eq!(staple.response_for(&certificate), Some(vec![1]));
-        staple.keep(certificate.clone(), vec![2], SystemTime::now() - hour);
+        staple.store_response(certificate.clone(), vec![2], SystemTime::now() - hour);
         assert_eq!(staple.response_for(&certificate), None);
     }
 }

@@ -5,16 +5,16 @@ use std::io::{self, Cursor, Read, Write};
 use openssl::ssl::{Error, SslRef};
 use openssl::x509::X509VerifyResult;
 
-use super::certificates::reason;
+use super::certificates::openssl_error_text;
 
-/// The transport of the library. An idle connection has nothing in it.
+/// In-memory buffers that OpenSSL reads and writes instead of a socket. Both are empty while a connection is idle.
 #[derive(Default)]
-pub(crate) struct Pipes {
+pub(crate) struct MemoryTransport {
     pub input: Cursor<Vec<u8>>,
     pub output: Vec<u8>,
 }
 
-impl Read for Pipes {
+impl Read for MemoryTransport {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.input.read(buffer)? {
             0 => Err(io::ErrorKind::WouldBlock.into()),
@@ -23,7 +23,7 @@ impl Read for Pipes {
     }
 }
 
-impl Write for Pipes {
+impl Write for MemoryTransport {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.output.write(bytes)
     }
@@ -34,9 +34,9 @@ impl Write for Pipes {
 }
 
 /// Returns the cause of a fatal error, for the log file.
-pub(crate) fn failure(ssl: &SslRef, stop: &Error) -> String {
+pub(crate) fn describe_failure(ssl: &SslRef, stop: &Error) -> String {
     match ssl.verify_result() {
-        X509VerifyResult::OK => stop.ssl_error().map_or_else(|| stop.to_string(), reason),
+        X509VerifyResult::OK => stop.ssl_error().map_or_else(|| stop.to_string(), openssl_error_text),
         verdict => format!("invalid peer certificate: {verdict}"),
     }
 }

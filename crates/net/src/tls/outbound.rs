@@ -11,21 +11,22 @@ use rustls::{ClientConfig, Error, InconsistentKeys};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::endpoint::{self, TlsFiles, provider};
+use super::endpoint::{self, TlsFiles, crypto_provider};
 use super::error::TlsError;
 use super::pem;
-use super::server_auth::{Checks, Verifier};
+use super::server_auth::{ServerCertChecks, Verifier};
 use crate::dial::AsyncStream;
 
 /// Files in which Linux distributions keep the trusted certificate authorities.
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// The TLS configuration for a server. Its files are read once. Without `cacertfile` it trusts the authorities of the system.
+/// The TLS configuration for connections to one server. Files are read once. Without `cacertfile` the system's CAs are
+/// trusted.
 #[derive(Clone)]
 pub struct OutboundTls {
     pub config: Arc<ClientConfig>,
-    /// Replaces the host in the handshake.
+    /// The server name (SNI) that the handshake uses instead of the host name.
     name: Option<String>,
 }
 
@@ -35,10 +36,10 @@ impl OutboundTls {
     /// # Errors
     /// The file that cannot be used, and the reason.
     pub fn strict(files: &ClientTls) -> Result<OutboundTls, String> {
-        let config = endpoint::client(&TlsFiles {
+        let config = endpoint::client_config(&TlsFiles {
             certfile: files.certfile.clone().unwrap_or_default(),
             keyfile: files.keyfile.clone().unwrap_or_default(),
-            cacertfile: Some(authorities(files.cacertfile.as_deref())?),
+            cacertfile: Some(ca_file_or_system_default(files.cacertfile.as_deref())?),
             verify_peer: true,
             ..TlsFiles::default()
         })?;
@@ -52,16 +53,17 @@ impl OutboundTls {
     pub fn lenient(settings: &BackEndTls) -> Result<OutboundTls, String> {
         let name = settings.server_name_indication.clone();
         let uses_name = name.as_deref() != Some("disable");
-        let cacertfile = settings.verify.then(|| authorities(settings.cacertfile.as_deref())).transpose()?;
-        let checks = cacertfile.map(|file| Checks::new(&file, uses_name)).transpose()?;
-        let builder = ClientConfig::builder_with_provider(provider())
+        let cacertfile =
+            settings.verify.then(|| ca_file_or_system_default(settings.cacertfile.as_deref())).transpose()?;
+        let checks = cacertfile.map(|file| ServerCertChecks::new(&file, uses_name)).transpose()?;
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(TlsError::config)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier::new(checks)));
         let mut config = match (&settings.certfile, &settings.keyfile) {
             (Some(certfile), Some(keyfile)) => {
-                builder.with_client_cert_resolver(identity(certfile, keyfile)?)
+                builder.with_client_cert_resolver(load_client_certificate(certfile, keyfile)?)
             }
             _ => builder.with_no_client_auth(),
         };
@@ -92,21 +94,23 @@ impl OutboundTls {
     }
 }
 
-/// Returns the given file of authorities, or that of the system.
-pub fn authorities(cacertfile: Option<&Path>) -> Result<PathBuf, &'static str> {
+/// Returns the given CA file, or else the system's CA bundle.
+pub fn ca_file_or_system_default(cacertfile: Option<&Path>) -> Result<PathBuf, &'static str> {
     let file = cacertfile.or_else(|| SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists()));
     file.map(Path::to_owned).ok_or("the certificate of the server cannot be checked: no file of authorities")
 }
 
-fn identity(certfile: &Path, keyfile: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
-    let chain = pem::chain_or_empty(certfile)?;
-    let key = any_supported_type(&pem::key(keyfile)?).map_err(|why| TlsError::file(keyfile, why))?;
+fn load_client_certificate(certfile: &Path, keyfile: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let chain = pem::read_chain_or_empty(certfile)?;
+    let key =
+        any_supported_type(&pem::read_private_key(keyfile)?).map_err(|why| TlsError::file(keyfile, why))?;
     let own = CertifiedKey::new(chain, key);
     match own.keys_match() {
         Err(why @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
             Err(TlsError::file(certfile, why))
         }
-        // Other errors mean that the two cannot be compared, as in a certificate of version 1. The server checks it.
+        // Other errors mean that key and certificate cannot be compared, as with X.509 version 1. The server checks the
+        // match.
         _ => Ok(Arc::new(own.into())),
     }
 }

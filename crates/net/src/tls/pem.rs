@@ -16,31 +16,31 @@ use super::error::TlsError;
 ///
 /// # Errors
 /// The file cannot be read, or has no certificate.
-pub fn certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
+pub fn read_certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
     let text = std::fs::read(path).map_err(|e| TlsError::file(path, e))?;
-    not_empty(path, X509::stack_from_pem(&text).map_err(|e| TlsError::file(path, e))?)
+    require_certificates(path, X509::stack_from_pem(&text).map_err(|e| TlsError::file(path, e))?)
 }
 
 /// Returns the certificates of a file and nothing else of it, for a library that takes PEM.
 pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
     let blocks: Result<Vec<_>, _> =
-        certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();
+        read_certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();
     Ok(String::from_utf8_lossy(&blocks.map_err(|why| TlsError::file(path, why))?.concat()).into_owned())
 }
 
-/// The same for a key. It has to be that of the first certificate in `certfile`.
+/// Returns the private key of a file as PEM text. The key must match the first certificate in `certfile`.
 pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> {
     let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
     let key =
         PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::not_pem(keyfile, why))?;
-    if !certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
+    if !read_certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
         return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
     }
     let text = key.private_key_to_pem_pkcs8().map_err(|why| TlsError::file(keyfile, why))?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-fn not_empty<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
+fn require_certificates<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
     if certificates.is_empty() {
         Err(TlsError::not_pem(path, "it holds no certificate"))
     } else {
@@ -48,20 +48,20 @@ fn not_empty<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
     }
 }
 
-pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    not_empty(path, chain_or_empty(path)?)
+pub(super) fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    require_certificates(path, read_chain_or_empty(path)?)
 }
 
-pub(super) fn chain_or_empty(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn read_chain_or_empty(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|e| TlsError::file(path, e))
 }
 
-pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub(super) fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_file(path).map_err(|e| TlsError::not_pem(path, e))
 }
 
-/// Reads the authorities in a file. Certificates that cannot be used are skipped: bundles of operating systems contain some.
-pub(super) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
+/// Reads the CA certificates of a file. Unusable certificates are skipped, because OS bundles contain some.
+pub(super) fn read_root_store(path: &Path) -> Result<RootCertStore, TlsError> {
     let (mut roots, mut unusable) = (RootCertStore::empty(), Vec::new());
     for certificate in CertificateDer::pem_file_iter(path).map_err(|e| TlsError::file(path, e))? {
         let added = match certificate {
@@ -83,7 +83,7 @@ pub(super) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-/// Files whose unusable authorities have been logged. The files are read for every query, but the warning appears once.
+/// Files whose unusable CA certificates have been logged. The files are read for every query, but the warning appears once.
 static LOGGED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 #[cfg(test)]
@@ -102,7 +102,7 @@ mod tests {
         let path = dir.path().join("bundle.crt");
         let count = |text: &str| {
             std::fs::write(&path, text).expect("writes");
-            roots(&path).map(|roots| roots.len()).ok()
+            read_root_store(&path).map(|roots| roots.len()).ok()
         };
         let (one, other) = (authority(), authority());
         let block = |body: &str| format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");

@@ -1,7 +1,7 @@
 //! Pre-shared keys (`etc/psk.txt` of the plugin `emqx_psk_file`).
 //!
-//! A line is `IDENTITY:KEY`. The key is its bytes as they are, as in EMQ X: `1234` has four bytes. Any prefix for hexadecimal could
-//! be the start of such a key, so the lines `[hex]` and `[raw]` choose the form of the keys that follow.
+//! A line is `IDENTITY:KEY`. As in EMQ X, the key is the literal bytes: `1234` has four bytes. A prefix for hexadecimal
+//! would be ambiguous with such keys, so the lines `[hex]` and `[raw]` choose the encoding of the keys that follow.
 
 use std::collections::HashMap;
 
@@ -12,51 +12,51 @@ use super::error::TlsError;
 
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 256;
-/// Most invalid lines that are named.
+/// Maximum number of invalid lines that are reported.
 const FAULTS_MAX: usize = 20;
 
 /// Keys by identity.
 #[derive(Default)]
-pub struct Keys {
+pub struct PreSharedKeys {
     keys: HashMap<Vec<u8>, Vec<u8>>,
-    /// The lines that were skipped, each with its number and the cause. No text of a line is repeated, as it may be a key.
+    /// The line number and cause for each skipped line. The text of a line is never included, as it may be a key.
     pub faults: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
-enum Form {
+enum KeyEncoding {
     Raw,
     Hex,
 }
 
-impl Keys {
+impl PreSharedKeys {
     /// Reads the file. If it is missing, there are no keys, and the log file has a warning.
-    pub fn read(psk: &Psk) -> Result<Keys, TlsError> {
+    pub fn read(psk: &Psk) -> Result<PreSharedKeys, TlsError> {
         if !psk.is_loaded {
-            return Ok(Keys::default());
+            return Ok(PreSharedKeys::default());
         }
         if !psk.file.exists() {
             tracing::warn!(file = %psk.file.display(), "psk_ciphers are set, and there is no file of keys");
-            return Ok(Keys::default());
+            return Ok(PreSharedKeys::default());
         }
         let bytes = std::fs::read(&psk.file).map_err(|why| TlsError::file(&psk.file, why))?;
-        Ok(Keys::parse(&bytes, &psk.delimiter))
+        Ok(PreSharedKeys::parse(&bytes, &psk.delimiter))
     }
 
-    fn parse(file: &[u8], delimiter: &str) -> Keys {
+    fn parse(file: &[u8], delimiter: &str) -> PreSharedKeys {
         // A file of text may have any encoding and line end that editors write.
         let text = text_file::decode(file, Some('#'));
         let bytes =
             text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
-        let (mut all, mut form) = (Keys::default(), Form::Raw);
+        let (mut all, mut form) = (PreSharedKeys::default(), KeyEncoding::Raw);
         for (number, line) in (1_usize..).zip(bytes.split(|byte| *byte == b'\n')) {
-            // White space at the end of a text is a slip. At the end of other bytes it belongs to the key.
+            // Trailing white space in a text line is a mistake and is removed. In a binary line it belongs to the key.
             let binary = line.strip_suffix(b"\r").unwrap_or(line);
             match str::from_utf8(line).map_or(binary, |text| text.trim_end().as_bytes()) {
                 b"" => {}
-                b"[hex]" => form = Form::Hex,
-                b"[raw]" => form = Form::Raw,
-                line => match entry(line, delimiter, form) {
+                b"[hex]" => form = KeyEncoding::Hex,
+                b"[raw]" => form = KeyEncoding::Raw,
+                line => match parse_key_line(line, delimiter, form) {
                     Ok((identity, key)) => drop(all.keys.insert(identity.into(), key)),
                     // An identity may begin with `#`, so only an invalid line is a comment.
                     Err(_) if line.starts_with(b"#") => {}
@@ -71,7 +71,7 @@ impl Keys {
     }
 
     /// Copies the key of an identity into `buffer` and returns its length; 0 if there is none.
-    pub(crate) fn key(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
+    pub(crate) fn copy_key_into(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
         let Some(key) = self.keys.get(identity) else { return 0 };
         let Some(buffer) = buffer.get_mut(..key.len()) else { return 0 };
         buffer.copy_from_slice(key);
@@ -80,18 +80,24 @@ impl Keys {
 }
 
 /// Returns the identity and the key of a line.
-fn entry<'a>(line: &'a [u8], delimiter: &str, form: Form) -> Result<(&'a [u8], Vec<u8>), String> {
+fn parse_key_line<'a>(
+    line: &'a [u8],
+    delimiter: &str,
+    form: KeyEncoding,
+) -> Result<(&'a [u8], Vec<u8>), String> {
     let mut places = (0..line.len()).filter(|at| line[*at..].starts_with(delimiter.as_bytes()));
-    // A raw key may contain the delimiter. A hexadecimal one cannot, so its identity may, as in `urn:imei:1`.
+    // A raw key may contain the delimiter. A hexadecimal key cannot, so then the identity may, as in `urn:imei:1`.
     let at = match form {
-        Form::Raw => places.next(),
-        Form::Hex => places.next_back(),
+        KeyEncoding::Raw => places.next(),
+        KeyEncoding::Hex => places.next_back(),
     };
     let at = at.ok_or_else(|| format!("no \"{delimiter}\" between identity and key"))?;
     let (identity, written) = (&line[..at], &line[at + delimiter.len()..]);
     let key = match form {
-        Form::Raw => written.to_vec(),
-        Form::Hex => from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?,
+        KeyEncoding::Raw => written.to_vec(),
+        KeyEncoding::Hex => {
+            from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?
+        }
     };
     match key.len() {
         0 => Err("the key is empty".into()),
@@ -110,9 +116,9 @@ fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn key(keys: &Keys, identity: &str) -> Vec<u8> {
+    fn key(keys: &PreSharedKeys, identity: &str) -> Vec<u8> {
         let mut buffer = [0; KEY_BYTES_MAX];
-        let length = keys.key(identity.as_bytes(), &mut buffer);
+        let length = keys.copy_key_into(identity.as_bytes(), &mut buffer);
         buffer[..length].to_vec()
     }
 
@@ -122,18 +128,18 @@ mod tests {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let with_binary = ["\u{feff}".as_bytes(), text.as_bytes(), b"other:\xff\n"].concat();
         for file in [text.as_bytes(), text.replace('\n', "\r").as_bytes(), &utf16, &with_binary] {
-            let keys = Keys::parse(file, ":");
+            let keys = PreSharedKeys::parse(file, ":");
             let found = ["pump 1", "valve", "#7", "fan", "pump"].map(|identity| key(&keys, identity));
             assert_eq!(found, ["1234", "a:b", "0x12", "hex:\u{e9}", ""].map(|it| it.as_bytes().to_vec()));
-            assert!(keys.faults.is_empty() && keys.key(b"valve", &mut [0; 2]) == 0);
+            assert!(keys.faults.is_empty() && keys.copy_key_into(b"valve", &mut [0; 2]) == 0);
         }
-        assert_eq!(key(&Keys::parse(b"a=>b", "=>"), "a"), b"b");
+        assert_eq!(key(&PreSharedKeys::parse(b"a=>b", "=>"), "a"), b"b");
     }
 
     #[test]
     fn a_key_may_be_any_bytes_raw_or_in_hexadecimal() {
         let file = b"raw:\xff\0:\r\x80 \ndos:\xfe\t\r\n[hex]\nurn:imei:1:000aFF0d\n# a: b\n[raw]\ntext:00\n";
-        let keys = Keys::parse(file, ":");
+        let keys = PreSharedKeys::parse(file, ":");
         assert_eq!(key(&keys, "raw"), b"\xff\0:\r\x80 ");
         assert_eq!(key(&keys, "dos"), b"\xfe\t");
         assert_eq!(key(&keys, "urn:imei:1"), b"\0\n\xff\r");
@@ -144,7 +150,7 @@ mod tests {
     fn an_invalid_line_is_named_without_its_text_and_the_others_count() {
         let file =
             format!("a:1\nsecret\nb:\nc:{}\n[hex]\nd:123\ne:+1\nf:31\n", "k".repeat(KEY_BYTES_MAX + 1));
-        let keys = Keys::parse(file.as_bytes(), ":");
+        let keys = PreSharedKeys::parse(file.as_bytes(), ":");
         assert_eq!(["a", "c", "d", "f"].map(|identity| key(&keys, identity).len()), [1, 0, 0, 1]);
         let faults = [
             "line 2: no \":\" between identity and key",

@@ -9,12 +9,12 @@ use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, Se
 use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite, Tls12CipherSuite};
 
-use super::certificates::{ServerCertificate, reason};
+use super::certificates::{ServerCertificate, openssl_error_text};
 use super::error::TlsError;
 use super::ffi;
-use super::listener::{Files, ListenerTls, SESSIONS_MAX, Staple};
+use super::listener::{ListenerTls, LoadedTlsFiles, OcspStaple, SESSIONS_MAX};
 use super::rustls_verifier::ClientVerifier;
-use super::suites::Suites;
+use super::suites::VersionsAndCiphers;
 
 /// The cipher suites of rustls. TLS 1.2 cannot change its keys, so rustls would disconnect a busy subscriber after 2²⁴ records.
 /// That limit is lifted; OpenSSL has none.
@@ -31,9 +31,14 @@ static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
 
 /// # Errors
 /// rustls has none of the versions or cipher suites, or cannot use one of the keys.
-pub(super) fn new(tls: &ListenerTls, suites: &Suites, files: &Files) -> Result<ServerConfig, TlsError> {
+pub(super) fn new(
+    tls: &ListenerTls,
+    suites: &VersionsAndCiphers,
+    files: &LoadedTlsFiles,
+) -> Result<ServerConfig, TlsError> {
     let broken = |why: rustls::Error| TlsError::Config(why.to_string());
-    let provider = CryptoProvider { cipher_suites: suites.among(&SUITES), ..aws_lc_rs::default_provider() };
+    let provider =
+        CryptoProvider { cipher_suites: suites.select_enabled(&SUITES), ..aws_lc_rs::default_provider() };
     let builder = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&suites.versions_of_rustls())
         .map_err(broken)?;
@@ -50,7 +55,7 @@ pub(super) fn new(tls: &ListenerTls, suites: &Suites, files: &Files) -> Result<S
     if tls.resumes_sessions() {
         config.session_storage = ServerSessionMemoryCache::new(SESSIONS_MAX.into());
         config.ticketer = aws_lc_rs::Ticketer::new().map_err(broken)?;
-        // A client of MQTT has one connection at a time.
+        // One session ticket is enough, as an MQTT client has one connection at a time.
         config.send_tls13_tickets = 1;
     } else {
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -63,8 +68,8 @@ pub(super) fn new(tls: &ListenerTls, suites: &Suites, files: &Files) -> Result<S
 #[derive(Debug)]
 struct SniResolver {
     certificates: Vec<LoadedCertificate>,
-    /// The OCSP response for one of them. Each handshake looks it up, as it changes more often than the certificates.
-    staple: Option<Arc<Staple>>,
+    /// The OCSP response for one certificate. Each handshake looks it up, as it changes more often than the certificates.
+    staple: Option<Arc<OcspStaple>>,
 }
 
 #[derive(Debug)]
@@ -76,8 +81,8 @@ struct LoadedCertificate {
 impl LoadedCertificate {
     fn new(own: &ServerCertificate) -> Result<LoadedCertificate, String> {
         let chain = own.chain.iter().map(|it| it.to_der().map(CertificateDer::from));
-        let chain = chain.collect::<Result<_, _>>().map_err(|why| reason(&why))?;
-        let key = own.key.private_key_to_pkcs8().map_err(|why| reason(&why))?;
+        let chain = chain.collect::<Result<_, _>>().map_err(|why| openssl_error_text(&why))?;
+        let key = own.key.private_key_to_pkcs8().map_err(|why| openssl_error_text(&why))?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key));
         let key = aws_lc_rs::sign::any_supported_type(&key).map_err(|why| why.to_string())?;
         Ok(LoadedCertificate {

@@ -19,47 +19,47 @@ use rustls::{
 
 use super::client_auth::Verifier;
 
-/// The allowed uses of a signature scheme, from the most to the fewest.
+/// The class of a signature scheme, which decides where it is allowed. Ordered from most to least widely allowed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Age {
+enum SchemeClass {
     Current,
-    /// Not in TLS 1.3 (RFC 8446 §4.4.3).
+    /// Allowed in TLS 1.2, but not in TLS 1.3 (RFC 8446 §4.4.3).
     Tls12,
-    /// Neither there, nor with `node.weak_tls = deny`.
+    /// Not allowed in TLS 1.3, and refused with `node.weak_tls = deny`.
     Weak,
 }
 
-/// A scheme with its type of key and its hash.
-type Scheme = (SignatureScheme, Id, Option<fn() -> MessageDigest>, Age);
+/// A signature scheme with its key type, hash function and class.
+type Scheme = (SignatureScheme, Id, Option<fn() -> MessageDigest>, SchemeClass);
 
-/// In order of preference.
+/// The supported signature schemes, in order of preference.
 const SCHEMES: [Scheme; 12] = [
-    (SignatureScheme::ECDSA_NISTP256_SHA256, Id::EC, Some(MessageDigest::sha256), Age::Current),
-    (SignatureScheme::ED25519, Id::ED25519, None, Age::Current),
-    (SignatureScheme::RSA_PSS_SHA256, Id::RSA, Some(MessageDigest::sha256), Age::Current),
-    (SignatureScheme::RSA_PKCS1_SHA256, Id::RSA, Some(MessageDigest::sha256), Age::Tls12),
-    (SignatureScheme::ECDSA_NISTP384_SHA384, Id::EC, Some(MessageDigest::sha384), Age::Current),
-    (SignatureScheme::RSA_PSS_SHA384, Id::RSA, Some(MessageDigest::sha384), Age::Current),
-    (SignatureScheme::RSA_PKCS1_SHA384, Id::RSA, Some(MessageDigest::sha384), Age::Tls12),
-    (SignatureScheme::ECDSA_NISTP521_SHA512, Id::EC, Some(MessageDigest::sha512), Age::Current),
-    (SignatureScheme::RSA_PSS_SHA512, Id::RSA, Some(MessageDigest::sha512), Age::Current),
-    (SignatureScheme::RSA_PKCS1_SHA512, Id::RSA, Some(MessageDigest::sha512), Age::Tls12),
-    (SignatureScheme::ECDSA_SHA1_Legacy, Id::EC, Some(MessageDigest::sha1), Age::Weak),
-    (SignatureScheme::RSA_PKCS1_SHA1, Id::RSA, Some(MessageDigest::sha1), Age::Weak),
+    (SignatureScheme::ECDSA_NISTP256_SHA256, Id::EC, Some(MessageDigest::sha256), SchemeClass::Current),
+    (SignatureScheme::ED25519, Id::ED25519, None, SchemeClass::Current),
+    (SignatureScheme::RSA_PSS_SHA256, Id::RSA, Some(MessageDigest::sha256), SchemeClass::Current),
+    (SignatureScheme::RSA_PKCS1_SHA256, Id::RSA, Some(MessageDigest::sha256), SchemeClass::Tls12),
+    (SignatureScheme::ECDSA_NISTP384_SHA384, Id::EC, Some(MessageDigest::sha384), SchemeClass::Current),
+    (SignatureScheme::RSA_PSS_SHA384, Id::RSA, Some(MessageDigest::sha384), SchemeClass::Current),
+    (SignatureScheme::RSA_PKCS1_SHA384, Id::RSA, Some(MessageDigest::sha384), SchemeClass::Tls12),
+    (SignatureScheme::ECDSA_NISTP521_SHA512, Id::EC, Some(MessageDigest::sha512), SchemeClass::Current),
+    (SignatureScheme::RSA_PSS_SHA512, Id::RSA, Some(MessageDigest::sha512), SchemeClass::Current),
+    (SignatureScheme::RSA_PKCS1_SHA512, Id::RSA, Some(MessageDigest::sha512), SchemeClass::Tls12),
+    (SignatureScheme::ECDSA_SHA1_Legacy, Id::EC, Some(MessageDigest::sha1), SchemeClass::Weak),
+    (SignatureScheme::RSA_PKCS1_SHA1, Id::RSA, Some(MessageDigest::sha1), SchemeClass::Weak),
 ];
 
 pub(super) struct ClientVerifier {
     verifier: Arc<Verifier>,
     /// Names of the authorities, so that clients with several certificates can choose.
     names: Vec<DistinguishedName>,
-    oldest: Age,
+    oldest: SchemeClass,
 }
 
 impl ClientVerifier {
     pub fn new(verifier: Arc<Verifier>) -> ClientVerifier {
         let names = verifier.authorities.iter().filter_map(|it| it.subject_name().to_der().ok());
         let names = names.map(DistinguishedName::from).collect();
-        let oldest = if verifier.rules.refuse_weak { Age::Tls12 } else { Age::Weak };
+        let oldest = if verifier.rules.refuse_weak { SchemeClass::Tls12 } else { SchemeClass::Weak };
         ClientVerifier { verifier, names, oldest }
     }
 }
@@ -89,7 +89,7 @@ impl ClientCertVerifier for ClientVerifier {
         let Err(refusal) = self.verifier.verify(&parse(own)?, others) else {
             return Ok(ClientCertVerified::assertion());
         };
-        // The variant selects the alert, which is all that the owner of a device gets to see.
+        // The error variant selects the TLS alert, which is the only diagnosis that the device's owner gets.
         Err(Error::InvalidCertificate(match refusal.as_raw() {
             openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => CertificateError::Expired,
             openssl_sys::X509_V_ERR_CERT_REVOKED => CertificateError::Revoked,
@@ -115,7 +115,7 @@ impl ClientCertVerifier for ClientVerifier {
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_signature(message, own, signed, Age::Current)
+        verify_signature(message, own, signed, SchemeClass::Current)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -131,7 +131,7 @@ fn verify_signature(
     message: &[u8],
     own: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
-    oldest: Age,
+    oldest: SchemeClass,
 ) -> Result<HandshakeSignatureValid, Error> {
     let key: PKey<_> = parse(own)?.public_key().map_err(|_| CertificateError::BadEncoding)?;
     let fits =
@@ -143,7 +143,7 @@ fn verify_signature(
             Some(hash) => sign::Verifier::new(hash(), &key)?,
             None => sign::Verifier::new_without_digest(&key)?,
         };
-        if kind == Id::RSA && age == Age::Current {
+        if kind == Id::RSA && age == SchemeClass::Current {
             verifier.set_rsa_padding(Padding::PKCS1_PSS)?;
             verifier.set_rsa_pss_saltlen(RsaPssSaltlen::DIGEST_LENGTH)?;
         }

@@ -25,20 +25,20 @@ use super::error::TlsError;
 use super::pem;
 
 /// Checks of a server's certificate.
-pub(super) struct Checks {
+pub(super) struct ServerCertChecks {
     authorities: X509Store,
-    /// `server_name_indication = disable` is off: the certificate must have the server's name.
+    /// True if the certificate must match the server's name. False with `server_name_indication = disable`.
     name: bool,
 }
 
 /// Verifies servers. Without `checks` any certificate is accepted, but the server must have its private key.
 pub(super) struct Verifier {
-    checks: Option<Checks>,
+    checks: Option<ServerCertChecks>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    pub fn new(checks: Option<Checks>) -> Verifier {
+    pub fn new(checks: Option<ServerCertChecks>) -> Verifier {
         Verifier { checks, algorithms: aws_lc_rs::default_provider().signature_verification_algorithms }
     }
 }
@@ -49,14 +49,14 @@ impl std::fmt::Debug for Verifier {
     }
 }
 
-impl Checks {
-    pub fn new(cacertfile: &Path, name: bool) -> Result<Checks, TlsError> {
-        let authorities =
-            store(pem::certificates(cacertfile)?).map_err(|why| TlsError::file(cacertfile, why))?;
-        Ok(Checks { authorities, name })
+impl ServerCertChecks {
+    pub fn new(cacertfile: &Path, name: bool) -> Result<ServerCertChecks, TlsError> {
+        let authorities = build_trust_store(pem::read_certificates(cacertfile)?)
+            .map_err(|why| TlsError::file(cacertfile, why))?;
+        Ok(ServerCertChecks { authorities, name })
     }
 
-    fn run(&self, own: &X509, others: Vec<X509>) -> Result<(), String> {
+    fn verify_chain(&self, own: &X509, others: Vec<X509>) -> Result<(), String> {
         let reason = |why: ErrorStack| why.to_string();
         let mut chain = Stack::new().map_err(reason)?;
         for other in others {
@@ -70,7 +70,7 @@ impl Checks {
     }
 }
 
-fn store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
+fn build_trust_store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
     let mut store = X509StoreBuilder::new()?;
     for authority in authorities {
         store.add_cert(authority)?;
@@ -84,7 +84,7 @@ fn store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
     Ok(store.build())
 }
 
-/// Checks the name of a certificate. One without alternative names has it as its common name.
+/// Checks that a certificate matches the server's name. Without alternative names, the common name is compared.
 fn check_name(der: &CertificateDer<'_>, certificate: &X509Ref, name: &ServerName<'_>) -> Result<(), Error> {
     if certificate.subject_alt_names().is_some() {
         return verify_server_name(&ParsedCertificate::try_from(der)?, name);
@@ -111,7 +111,7 @@ impl ServerCertVerifier for Verifier {
         let others = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
         let own = parse(end_entity)?;
         checks
-            .run(&own, others)
+            .verify_chain(&own, others)
             .map_err(|why| Error::General(format!("the server's certificate is refused: {why}")))?;
         if checks.name {
             check_name(end_entity, &own, server_name)?;

@@ -23,7 +23,7 @@ const SUITES_13: [&str; 5] = [
     "TLS_AES_128_CCM_SHA256",
     "TLS_AES_128_CCM_8_SHA256",
 ];
-/// The suites up to TLS 1.2 if none are configured, as a rule of OpenSSL.
+/// The default cipher suites up to TLS 1.2, as an OpenSSL cipher string.
 const USUAL_SUITES: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES";
 /// Suites that the library has, but that are broken or need parameters which a listener lacks.
 const NEVER: &str = "!aNULL:!RC4:!kDHE:!kDHEPSK:!SRP";
@@ -33,8 +33,8 @@ const COAP_ECDSA: &str = "ECDHE-ECDSA-AES128-CCM8";
 
 /// The versions and cipher suites of a listener.
 #[derive(Debug)]
-pub struct Suites {
-    /// Names from [`VERSIONS`], the newest first. They are contiguous, as the library only knows ranges.
+pub struct VersionsAndCiphers {
+    /// Names from [`VERSIONS`], the newest first. They must be contiguous, as OpenSSL only takes a range of versions.
     versions: Vec<&'static str>,
     /// Cipher suites up to TLS 1.2, in order of preference; empty: [`USUAL_SUITES`].
     older: Vec<String>,
@@ -42,8 +42,8 @@ pub struct Suites {
     newer: Vec<String>,
 }
 
-impl Suites {
-    pub fn new(tls: &ListenerTls) -> Result<Suites, TlsError> {
+impl VersionsAndCiphers {
+    pub fn new(tls: &ListenerTls) -> Result<VersionsAndCiphers, TlsError> {
         let is_named = |word: &str| {
             if tls.is_datagram {
                 word == "tlsv1.2"
@@ -64,7 +64,7 @@ impl Suites {
         if tls.refuse_weak {
             versions.retain(|word| USUAL.contains(word));
         }
-        let mut is_known = Suites::known();
+        let mut is_known = VersionsAndCiphers::known_suite_predicate();
         let mut known = |names: &[String]| -> Vec<String> {
             names.iter().filter(|name| is_known(name)).cloned().collect()
         };
@@ -87,7 +87,7 @@ impl Suites {
             // Suites with pre-shared keys come first: a device that offers a key may be unable to check a certificate. TLS 1.3
             // has no such suites.
             let keyed =
-                if tls.is_datagram { known(&keyed_for_datagrams(&psk.ciphers)) } else { known(&psk.ciphers) };
+                if tls.is_datagram { known(&dtls_psk_suites(&psk.ciphers)) } else { known(&psk.ciphers) };
             if keyed.is_empty() {
                 return Err(TlsError::Config(format!(
                     "none of the cipher suites {:?} is spoken",
@@ -108,11 +108,11 @@ impl Suites {
         let unbroken =
             versions.iter().enumerate().take_while(|(after, word)| at(word) == Some(newest + after));
         let versions = unbroken.map(|(_, word)| *word).collect();
-        Ok(Suites { versions, older, newer })
+        Ok(VersionsAndCiphers { versions, older, newer })
     }
 
-    /// Returns a test whether a name stands for one supported cipher suite.
-    pub fn known() -> impl FnMut(&str) -> bool {
+    /// Returns a predicate that tells whether a name is one supported cipher suite.
+    pub fn known_suite_predicate() -> impl FnMut(&str) -> bool {
         let mut context = SslContext::builder(SslMethod::tls_server());
         move |name| {
             // OpenSSL also accepts rules such as `ALL` or `!RSA`.
@@ -125,8 +125,8 @@ impl Suites {
         }
     }
 
-    /// Returns the enabled ones of these suites, in order of preference.
-    pub fn among(&self, suites: &[SupportedCipherSuite]) -> Vec<SupportedCipherSuite> {
+    /// Returns the members of `suites` that are enabled, in order of preference.
+    pub fn select_enabled(&self, suites: &[SupportedCipherSuite]) -> Vec<SupportedCipherSuite> {
         let rank = |suite: &SupportedCipherSuite| {
             let iana = suite.suite().as_str()?.replace("TLS13_", "TLS_");
             let enabled = if suite.tls13().is_some() { &self.newer } else { &self.older };
@@ -150,7 +150,7 @@ impl Suites {
         context.set_max_proto_version(highest)
     }
 
-    /// `reordering` is a rule of OpenSSL for the suites up to TLS 1.2, or empty.
+    /// Sets the cipher suites of a context. `reordering` is an OpenSSL cipher rule for the suites up to TLS 1.2, or empty.
     pub fn set_ciphers(&self, context: &mut SslContextBuilder, reordering: &str) -> Result<(), ErrorStack> {
         let older = self.older.join(":");
         let older = if older.is_empty() { USUAL_SUITES } else { &older };
@@ -162,8 +162,8 @@ impl Suites {
     }
 }
 
-/// Returns the suites with pre-shared keys for DTLS. EMQ X reads two plain names as RSA-PSK, so they stand for both.
-fn keyed_for_datagrams(listed: &[String]) -> Vec<String> {
+/// Returns the PSK cipher suites for DTLS. EMQ X reads two plain PSK names as RSA-PSK, so these enable both variants.
+fn dtls_psk_suites(listed: &[String]) -> Vec<String> {
     let aliases =
         listed.iter().filter(|name| matches!(name.as_str(), "PSK-AES128-CBC-SHA" | "PSK-AES256-CBC-SHA"));
     listed
@@ -190,12 +190,12 @@ mod tests {
             "PSK-AES128-CCM8",
             "DES-CBC3-SHA",
         ] {
-            assert!(Suites::known()(name), "{name}");
+            assert!(VersionsAndCiphers::known_suite_predicate()(name), "{name}");
         }
         for name in
             ["", "ALL", "HIGH", "!RSA", "-ALL", "+AES128-SHA", "NO-SUCH-SUITE", "AES128-SHA:ALL", "@STRENGTH"]
         {
-            assert!(!Suites::known()(name), "{name}");
+            assert!(!VersionsAndCiphers::known_suite_predicate()(name), "{name}");
         }
     }
 
@@ -209,7 +209,7 @@ mod tests {
                 refuse_weak,
                 ..ListenerTls::default()
             };
-            Suites::new(&tls).map(|it| it.versions).map_err(|why| why.to_string())
+            VersionsAndCiphers::new(&tls).map(|it| it.versions).map_err(|why| why.to_string())
         };
         assert_eq!(spoken(&[], &[], false), Ok(vec!["tlsv1.3", "tlsv1.2"]));
         assert_eq!(spoken(&["tlsv1.3", "tlsv1"], &[], false), Ok(vec!["tlsv1.3"]));

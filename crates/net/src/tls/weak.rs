@@ -10,9 +10,9 @@ const RSA_BITS: usize = 2048;
 const ECDSA_WITH_SHA1: Oid<'static> = x509_parser::der_parser::oid!(1.2.840.10045.4.1);
 const DAY_MS: u64 = 86_400_000;
 
-/// The outdated parts of a client's TLS.
+/// The outdated algorithms and parameters that a client's TLS connection uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weaknesses {
+pub struct TlsWeaknesses {
     /// TLS 1.0 or 1.1.
     pub version: bool,
     /// The client's certificate is signed with SHA-1.
@@ -21,22 +21,22 @@ pub struct Weaknesses {
     pub key: bool,
 }
 
-impl Weaknesses {
-    /// Checks a certificate in DER. Shards call this, and OpenSSL's parser would take them many times as long.
-    pub fn of_certificate(der: &[u8]) -> Weaknesses {
+impl TlsWeaknesses {
+    /// Checks a DER certificate. This runs on shard threads, so it avoids OpenSSL's parser, which is many times slower.
+    pub fn from_certificate(der: &[u8]) -> TlsWeaknesses {
         let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else {
-            return Weaknesses::default();
+            return TlsWeaknesses::default();
         };
         let sha1 = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA, OID_SIG_DSA_WITH_SHA1, ECDSA_WITH_SHA1];
         let bits = |modulus: &[u8]| 8 * modulus.iter().skip_while(|byte| **byte == 0).count();
-        Weaknesses {
+        TlsWeaknesses {
             version: false,
             signature: sha1.contains(&certificate.signature_algorithm.algorithm),
             key: matches!(certificate.public_key().parsed(), Ok(PublicKey::RSA(key)) if bits(key.modulus) < RSA_BITS),
         }
     }
 
-    fn kinds(self) -> [(bool, &'static str); 3] {
+    fn labelled_flags(self) -> [(bool, &'static str); 3] {
         [
             (self.version, "TLS below 1.2"),
             (self.signature, "a certificate signed with SHA-1"),
@@ -45,14 +45,14 @@ impl Weaknesses {
     }
 }
 
-/// Time of the last warning for each kind, in milliseconds since 1970.
+/// Time of the last warning for each kind of TLS weakness, in milliseconds since 1970.
 #[derive(Debug, Default)]
 pub struct WeakTlsWarnings([AtomicU64; 3]);
 
 impl WeakTlsWarnings {
-    /// Returns the kinds that are due for a warning, as the last one is at least a day old. They count as warned from now on.
-    pub fn due(&self, weak: Weaknesses, now_ms: u64) -> impl Iterator<Item = &'static str> {
-        let due = weak.kinds().into_iter().zip(&self.0).filter(move |((is_weak, _), last)| {
+    /// Returns the weaknesses in `weak` that had no warning for at least a day, and records them as warned now.
+    pub fn take_due_warnings(&self, weak: TlsWeaknesses, now_ms: u64) -> impl Iterator<Item = &'static str> {
+        let due = weak.labelled_flags().into_iter().zip(&self.0).filter(move |((is_weak, _), last)| {
             let before = last.load(Ordering::Relaxed);
             *is_weak
                 && (before == 0 || now_ms.saturating_sub(before) >= DAY_MS)
@@ -69,12 +69,12 @@ mod tests {
     #[test]
     fn each_kind_is_reported_once_a_day() {
         let (warned, now) = (WeakTlsWarnings::default(), 1_700_000_000_000);
-        let due = |weak, now| warned.due(weak, now).collect::<Vec<_>>();
-        let old = Weaknesses { version: true, ..Weaknesses::default() };
-        assert_eq!(due(Weaknesses::default(), now), [""; 0]);
+        let due = |weak, now| warned.take_due_warnings(weak, now).collect::<Vec<_>>();
+        let old = TlsWeaknesses { version: true, ..TlsWeaknesses::default() };
+        assert_eq!(due(TlsWeaknesses::default(), now), [""; 0]);
         assert_eq!(due(old, now), ["TLS below 1.2"]);
         assert_eq!(due(old, now + DAY_MS - 1), [""; 0]);
-        let all = Weaknesses { version: true, signature: true, key: true };
+        let all = TlsWeaknesses { version: true, signature: true, key: true };
         assert_eq!(due(all, now + 5), ["a certificate signed with SHA-1", "an RSA key below 2,048 bits"]);
         assert_eq!(due(old, now + DAY_MS), ["TLS below 1.2"]);
     }

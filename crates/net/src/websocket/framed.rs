@@ -1,43 +1,43 @@
-//! A WebSocket after its upgrade: MQTT data in both directions, answers to control frames, and the limits before the login.
+//! A WebSocket after its upgrade: MQTT data in both directions, answers to control frames, and limits before authentication.
 
 use std::io::{self, IoSlice};
 
 use tungstenite::protocol::frame::coding::{CloseCode, Control};
 
-use super::decoder::{Allowed, Complete, Decoder, Progress};
+use super::decoder::{CompletedMessage, DecodeProgress, Decoder, MessageLimits};
 use super::deflate::Compression;
 use super::writer::Writer;
-use super::{Content, WebRules};
+use super::{InnerProtocol, WebSocketRules};
 use crate::stream::EMPTY_RECORDS_MAX;
-use crate::wire::{Wire, invalid};
+use crate::wire::{Wire, invalid_data_error};
 
-/// Maximum length of a message before the login. Enough for any CONNECT.
+/// Maximum length of a message before authentication. Enough for any CONNECT.
 const MESSAGE_BYTES_BEFORE_LOGIN: usize = 64 << 10;
-/// Maximum bytes of a read before the login, or with compression. It limits the input that waits here, and the time that
-/// compressed messages without data take from other clients.
+/// Maximum size of a read before authentication, or with compression. It limits the input that is buffered here, and the
+/// time for which compressed messages without data can delay other clients.
 const SHORT_READ_BYTES: usize = 16 << 10;
 
-/// The state of an open WebSocket. An idle one without compression has no allocation.
-pub struct Framed {
+/// The state of an open WebSocket. While idle and without compression, it holds no allocation.
+pub struct OpenWebSocket {
     decoder: Decoder,
     pub writer: Writer,
     compression: Option<Box<Compression>>,
-    /// Input behind the upgrade request, a compressed message or a message before the login, and the part of it that is decoded.
+    /// Input left over after the upgrade, a compressed message or an unauthenticated message, and the length decoded of it.
     kept: Vec<u8>,
     kept_used: usize,
-    /// The end of the input, which a read reports after the data before it.
+    /// The end of input or an error. A read reports it only after all data that came before it.
     end: Option<io::Result<()>>,
     message_bytes_max: usize,
-    /// Until the login a read takes one message, as the limits for the next one are not known.
+    /// Until the client is authenticated, a read returns one message only, as the limits for the next are not known yet.
     pub is_logged_in: bool,
-    /// The last read has taken all input of the wire, so an event announces any more.
+    /// True if the last read has emptied the socket, so new input will trigger a readiness event.
     is_drained: bool,
 }
 
-impl Framed {
+impl OpenWebSocket {
     /// `kept` has the bytes that came together with the upgrade request.
-    pub fn new(kept: Vec<u8>, rules: &WebRules, compression: Option<config::Deflate>) -> Framed {
-        Framed {
+    pub fn new(kept: Vec<u8>, rules: &WebSocketRules, compression: Option<config::Deflate>) -> OpenWebSocket {
+        OpenWebSocket {
             decoder: Decoder::default(),
             writer: Writer::new(rules.content),
             compression: compression.map(|agreed| Box::new(Compression::new(&agreed))),
@@ -50,7 +50,7 @@ impl Framed {
         }
     }
 
-    pub fn may_hold_more(&self) -> bool {
+    pub fn may_have_buffered_input(&self) -> bool {
         !self.is_drained || self.end.is_some() || self.holds_input()
     }
 
@@ -58,12 +58,12 @@ impl Framed {
         !self.kept.is_empty() || self.compression.as_ref().is_some_and(|it| it.inflater.has_message())
     }
 
-    fn allowed(&self) -> Allowed {
+    fn message_limits(&self) -> MessageLimits {
         let most = if self.is_logged_in { usize::MAX } else { MESSAGE_BYTES_BEFORE_LOGIN };
-        Allowed {
+        MessageLimits {
             message_bytes_max: self.message_bytes_max.min(most),
             compression: self.compression.is_some(),
-            text: self.writer.content == Content::Stomp,
+            text: self.writer.content == InnerProtocol::Stomp,
         }
     }
 
@@ -77,15 +77,15 @@ impl Framed {
             && count < buffer.len()
             && (self.is_logged_in || count == 0)
         {
-            match self.read_held(&mut buffer[count..]) {
+            match self.read_buffered(&mut buffer[count..]) {
                 Ok(more) => count += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => break,
                 Err(error) => self.end = Some(Err(error)),
             }
         }
         if self.writer.has_unsent() {
-            // A broken wire fails a read too, after its last input.
-            let _ = self.writer.push(wire);
+            // The error can be ignored: a broken connection also fails a read, after its last input.
+            let _ = self.writer.flush_unsent(wire);
         }
         match (count, &mut self.end) {
             (0, Some(end)) => std::mem::replace(end, Ok(())).map(|()| 0),
@@ -97,21 +97,21 @@ impl Framed {
     fn read_wire(&mut self, wire: &mut Wire, buffer: &mut [u8]) -> io::Result<usize> {
         let is_short = !self.is_logged_in || self.compression.is_some();
         let capacity = if is_short { buffer.len().min(SHORT_READ_BYTES) } else { buffer.len() };
-        let count = wire.read_within(&mut buffer[..capacity], EMPTY_RECORDS_MAX)?;
-        self.is_drained = count < capacity && !wire.may_hold_more();
+        let count = wire.read_bounded(&mut buffer[..capacity], EMPTY_RECORDS_MAX)?;
+        self.is_drained = count < capacity && !wire.may_have_buffered_input();
         if count == 0 {
             self.end = Some(Ok(()));
         }
-        let Progress { used, data } = self.decode(&mut buffer[..count]);
+        let DecodeProgress { used, data } = self.decode(&mut buffer[..count]);
         if used < count && self.end.is_none() {
             self.kept = buffer[used..count].to_vec();
         }
         Ok(data)
     }
 
-    /// Goes on with a compressed message, or with the input that was kept.
-    fn read_held(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let message_bytes_max = self.allowed().message_bytes_max;
+    /// Continues with the current compressed message, or with the buffered input.
+    fn read_buffered(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let message_bytes_max = self.message_limits().message_bytes_max;
         if let Some(compression) = &mut self.compression
             && let Some(count) = compression.inflater.read(buffer, message_bytes_max)?
         {
@@ -119,7 +119,7 @@ impl Framed {
         }
         let (mut kept, start) = (std::mem::take(&mut self.kept), std::mem::take(&mut self.kept_used));
         let end = kept.len().min(start + buffer.len());
-        let Progress { used, data } = self.decode(&mut kept[start..end]);
+        let DecodeProgress { used, data } = self.decode(&mut kept[start..end]);
         buffer[..data].copy_from_slice(&kept[start..][..data]);
         if start + used < kept.len() {
             (self.kept, self.kept_used) = (kept, start + used);
@@ -127,19 +127,21 @@ impl Framed {
         Ok(data)
     }
 
-    /// Decodes in place, up to the end of the bytes or of a message that the caller has to get first.
-    fn decode(&mut self, bytes: &mut [u8]) -> Progress {
-        let (mut progress, allowed) = (Progress::default(), self.allowed());
+    /// Decodes in place, up to the end of `bytes`, or of a message that the caller must handle before the next.
+    fn decode(&mut self, bytes: &mut [u8]) -> DecodeProgress {
+        let (mut progress, allowed) = (DecodeProgress::default(), self.message_limits());
         while progress.used < bytes.len() && self.end.is_none() {
             match self.decoder.decode(bytes, &mut progress, allowed) {
-                Ok(Some(Complete::Plain)) if !self.is_logged_in => break,
-                Ok(Some(Complete::Plain) | None) => {}
-                Ok(Some(Complete::Compressed(message))) => {
+                Ok(Some(CompletedMessage::Plain)) if !self.is_logged_in => break,
+                Ok(Some(CompletedMessage::Plain) | None) => {}
+                Ok(Some(CompletedMessage::Compressed(message))) => {
                     let compression = self.compression.as_mut().expect("the decoder has checked that");
                     compression.inflater.begin(message.into());
                     break;
                 }
-                Ok(Some(Complete::Control(kind, payload))) => self.answer(kind, &payload),
+                Ok(Some(CompletedMessage::Control(kind, payload))) => {
+                    self.answer_control_frame(kind, &payload)
+                }
                 Err(error) => self.end = Some(Err(error)),
             }
         }
@@ -147,12 +149,14 @@ impl Framed {
     }
 
     #[cold]
-    fn answer(&mut self, kind: Control, payload: &[u8]) {
+    fn answer_control_frame(&mut self, kind: Control, payload: &[u8]) {
         match kind {
-            Control::Ping => self.writer.queue(Control::Pong, payload),
-            // Without the answer a browser reports a broken connection.
+            Control::Ping => self.writer.queue_control_frame(Control::Pong, payload),
+            // Answer a close frame with a close frame; otherwise a browser reports a broken connection.
             Control::Close => {
-                self.end = Some(close_answer(payload).map(|answer| self.writer.queue(kind, answer)))
+                self.end = Some(
+                    close_reply_payload(payload).map(|answer| self.writer.queue_control_frame(kind, answer)),
+                )
             }
             Control::Pong | Control::Reserved(_) => {}
         }
@@ -160,26 +164,26 @@ impl Framed {
 
     /// Writes the pieces as one binary message, up to its maximum length.
     pub fn write(&mut self, wire: &mut Wire, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        // A compressor is large, so a stranger gets none.
+        // A compressor takes much memory, so an unauthenticated client gets none.
         let compression = self.compression.as_mut().filter(|_| self.is_logged_in);
         self.writer.write(wire, pieces, compression.map(|it| &mut it.deflater))
     }
 
     /// Sends a close frame.
     pub fn finish(&mut self, wire: &mut Wire) {
-        self.writer.queue(Control::Close, &[]);
-        let _ = self.writer.push(wire);
+        self.writer.queue_control_frame(Control::Close, &[]);
+        let _ = self.writer.flush_unsent(wire);
     }
 }
 
 /// Returns the payload of the answer to a close frame (RFC 6455 §5.5.1).
-fn close_answer(payload: &[u8]) -> io::Result<&[u8]> {
+fn close_reply_payload(payload: &[u8]) -> io::Result<&[u8]> {
     const PROTOCOL_ERROR: &[u8] = &1002_u16.to_be_bytes();
     match payload.split_first_chunk() {
         None if payload.is_empty() => Ok(payload),
         Some((code, reason)) if str::from_utf8(reason).is_ok() => {
             Ok(if CloseCode::from(u16::from_be_bytes(*code)).is_allowed() { payload } else { PROTOCOL_ERROR })
         }
-        _ => Err(invalid("a WebSocket close frame is malformed")),
+        _ => Err(invalid_data_error("a WebSocket close frame is malformed")),
     }
 }

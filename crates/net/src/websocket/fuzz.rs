@@ -11,7 +11,7 @@ use zlib_rs::DeflateFlush;
 use super::deflate::Compression;
 use super::request::tests::{UPGRADE, rules};
 use super::tests::frame;
-use super::{Forwarded, Origins, WebRules, WebStream};
+use super::{AllowedOrigins, ForwardedAddress, WebSocketRules, WebStream};
 use crate::harness::{Random, fuzz};
 use crate::readers::{Cuts, heap_peak};
 use crate::wire::Wire;
@@ -38,19 +38,19 @@ struct Connection {
 }
 
 impl Connection {
-    fn new(rules: WebRules, buffer_bytes: usize) -> Connection {
+    fn new(rules: WebSocketRules, buffer_bytes: usize) -> Connection {
         let (server, client) = UnixStream::pair().unwrap();
         let server = WebStream::new(Wire::plain(server), Arc::new(rules));
         Connection { server, client, buffer: vec![0; buffer_bytes], outcome: Outcome::default() }
     }
 
-    fn upgraded(rules: WebRules, buffer_bytes: usize, is_logged_in: bool) -> Connection {
+    fn upgraded(rules: WebSocketRules, buffer_bytes: usize, is_logged_in: bool) -> Connection {
         let mut connection = Connection::new(rules, 1024);
         connection.send(format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}{OFFER}\r\n").as_bytes(), Cuts::NONE);
         assert!(std::mem::take(&mut connection.outcome).output.starts_with(b"HTTP/1.1 101 "));
         connection.buffer = vec![0; buffer_bytes];
         if is_logged_in {
-            connection.server.logged_in();
+            connection.server.mark_authenticated();
         }
         connection
     }
@@ -61,7 +61,7 @@ impl Connection {
             self.client.write_all(piece).unwrap();
             self.outcome.end = self.read(piece.len()).err();
             loop {
-                let is_sent = self.server.push().unwrap();
+                let is_sent = self.server.flush_unsent().unwrap();
                 self.client.read_to_end(&mut self.outcome.output).unwrap_err();
                 if is_sent {
                     break;
@@ -79,7 +79,7 @@ impl Connection {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof),
                 Ok(count) => {
                     self.outcome.data.extend_from_slice(&self.buffer[..count]);
-                    if count < self.buffer.len() && !self.server.may_hold_more() {
+                    if count < self.buffer.len() && !self.server.may_have_buffered_input() {
                         return Ok(());
                     }
                 }
@@ -108,7 +108,7 @@ struct Model {
 }
 
 impl Model {
-    fn of(mut bytes: &[u8], rules: &WebRules) -> Model {
+    fn of(mut bytes: &[u8], rules: &WebSocketRules) -> Model {
         let mut model = Model {
             message_bytes_max: rules.message_bytes_max,
             compression: rules.compression.as_ref().map(Compression::new),
@@ -209,7 +209,7 @@ impl Reading {
     }
 
     /// Compares the server with the model, and returns their outcome.
-    fn check(self, frames: &[u8], rules: WebRules) -> Outcome {
+    fn check(self, frames: &[u8], rules: WebSocketRules) -> Outcome {
         let Model { outcome: expected, has_bad_block, message_bytes_max, .. } = Model::of(frames, &rules);
         let mut connection = Connection::upgraded(rules, self.buffer_bytes, self.is_logged_in);
         let data_max = expected.data.len() + if has_bad_block { message_bytes_max } else { 0 };
@@ -234,8 +234,8 @@ fn a_request_has_one_answer_however_it_is_cut() {
         "HEAD /mqtt HTTP/1.0\nhost: a\n".into(),
     ];
     fuzz("websocket upgrade", 1000, |random| {
-        let origins = Origins { allowed: vec!["https://a".into()], absence: random.below(2) == 0 };
-        let rules = WebRules {
+        let origins = AllowedOrigins { allowed: vec!["https://a".into()], absence: random.below(2) == 0 };
+        let rules = WebSocketRules {
             origins: (random.below(3) == 0).then_some(origins),
             subprotocol_required: random.below(2) == 0,
             compression: (random.below(3) > 0).then(|| compression(random)),
@@ -248,11 +248,11 @@ fn a_request_has_one_answer_however_it_is_cut() {
         let middle = random.bytes(&[sample[from..to].into()], b"\r\n:;,=\" /%.");
         let request =
             [&sample[..from], &middle, &sample[to..], b"\r\n", &frame(0x82, b"data"), b"\n\n"].concat();
-        let answer = |cuts, buffer_bytes| -> (Outcome, Option<Forwarded>) {
+        let answer = |cuts, buffer_bytes| -> (Outcome, Option<ForwardedAddress>) {
             let mut connection = Connection::new(rules.clone(), buffer_bytes);
             let ((), peak) = heap_peak(|| connection.send(&request, cuts));
             assert!(peak <= HEAP_BYTES + 64 * request.len(), "{peak} bytes of memory");
-            (connection.outcome, connection.server.forwarded())
+            (connection.outcome, connection.server.take_forwarded_address())
         };
         let (mut whole, mut cut) = (answer(Cuts::NONE, 4096), answer(reading.cuts, reading.buffer_bytes));
         // A compressed message is passed on while it is decompressed, so more or less of its start may precede its fault.
@@ -284,7 +284,7 @@ fn frames_are_read_as_the_model_reads_them() {
         let (reading, message_bytes_max) = (Reading::random(random), random.choose(&[5000, 100, 5]));
         let compression = (random.below(2) == 0).then(|| compression(random));
         let frames = random.bytes(&samples, &[0, 0x80, 0x82, 0x88, 0x89, 0xc2, 0xfe, 0xff]);
-        reading.check(&frames, WebRules { message_bytes_max, compression, ..rules() });
+        reading.check(&frames, WebSocketRules { message_bytes_max, compression, ..rules() });
     });
 }
 
@@ -317,8 +317,10 @@ fn compressed_messages_arrive_whole_or_end_the_connection() {
             all.extend(plain);
         }
         frames.extend(frame(0x82, b"end"));
-        let outcome = reading
-            .check(&frames, WebRules { message_bytes_max: 5000, compression: Some(options), ..rules() });
+        let outcome = reading.check(
+            &frames,
+            WebSocketRules { message_bytes_max: 5000, compression: Some(options), ..rules() },
+        );
         assert!(is_damaged || (outcome.data, outcome.end) == ([all, b"end".into()].concat(), None));
     });
 }

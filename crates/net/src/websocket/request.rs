@@ -7,7 +7,7 @@ use config::Deflate;
 use httparse::{Header, Status};
 use tungstenite::handshake::derive_accept_key;
 
-use super::{Content, Forwarded, Origins, WebRules, deflate};
+use super::{AllowedOrigins, ForwardedAddress, InnerProtocol, WebSocketRules, deflate};
 
 /// Maximum length of a request's headers, and their maximum number.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -15,13 +15,13 @@ const HEADERS_MAX: usize = 124;
 /// Versions with the frame format of RFC 6455.
 const VERSIONS: [&str; 3] = ["13", "8", "7"];
 
-/// The answer to the bytes that have arrived so far.
+/// The result of parsing the bytes of an HTTP request that have arrived so far.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum UpgradeOutcome {
     /// The request is incomplete.
     Incomplete,
     /// The connection becomes a WebSocket after this response. `request` is the length of the request.
-    Upgrade { request: usize, response: Vec<u8>, forwarded: Forwarded, compression: Option<Deflate> },
+    Upgrade { request: usize, response: Vec<u8>, forwarded: ForwardedAddress, compression: Option<Deflate> },
     /// The connection is closed after this response.
     Refusal { status: u16, response: Vec<u8> },
 }
@@ -30,9 +30,9 @@ pub(super) enum Answer {
 #[derive(Debug)]
 struct Refusal(u16, &'static str, &'static str);
 
-/// Returns whether the end of the request may be in these bytes, if it was not in the first `seen`. So a request that arrives
-/// byte by byte is not parsed each time.
-pub(super) fn may_end(bytes: &[u8], seen: usize) -> bool {
+/// Returns whether the request may be complete now, given that it was not within the first `seen` bytes. This avoids parsing
+/// a request again for each byte that arrives.
+pub(super) fn may_be_complete(bytes: &[u8], seen: usize) -> bool {
     let fresh = &bytes[seen.saturating_sub(2)..];
     seen == 0
         || bytes.len() >= HEAD_BYTES_MAX
@@ -41,40 +41,40 @@ pub(super) fn may_end(bytes: &[u8], seen: usize) -> bool {
 }
 
 /// Answers the request at the front of `bytes`.
-pub(super) fn answer(bytes: &[u8], rules: &WebRules) -> Answer {
+pub(super) fn answer_request(bytes: &[u8], rules: &WebSocketRules) -> UpgradeOutcome {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);
     let outcome = match request.parse(bytes) {
-        Ok(Status::Partial) if bytes.len() < HEAD_BYTES_MAX => return Answer::Incomplete,
+        Ok(Status::Partial) if bytes.len() < HEAD_BYTES_MAX => return UpgradeOutcome::Incomplete,
         Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
             Err(Refusal(431, "", "The headers of the request are too large."))
         }
-        Ok(Status::Complete(length)) => upgrade(&request, rules).map(|accepted| (length, accepted)),
+        Ok(Status::Complete(length)) => accept_upgrade(&request, rules).map(|accepted| (length, accepted)),
         Err(_) => {
             Err(Refusal(400, "", "This is no HTTP request. MQTT without WebSocket has a port of its own."))
         }
     };
     match outcome {
         Ok((length, (response, compression))) => {
-            let forwarded = Forwarded {
-                address: first_word(&request, &rules.address_header),
-                port: first_word(&request, &rules.port_header),
+            let forwarded = ForwardedAddress {
+                address: first_list_item(&request, &rules.address_header),
+                port: first_list_item(&request, &rules.port_header),
             };
-            Answer::Upgrade { request: length, response, forwarded, compression }
+            UpgradeOutcome::Upgrade { request: length, response, forwarded, compression }
         }
         Err(refusal) => {
             let response = refusal.response(rules.content, request.method == Some("HEAD"));
-            Answer::Refusal { status: refusal.0, response }
+            UpgradeOutcome::Refusal { status: refusal.0, response }
         }
     }
 }
 
 impl Refusal {
-    fn response(&self, content: Content, is_head: bool) -> Vec<u8> {
+    fn response(&self, content: InnerProtocol, is_head: bool) -> Vec<u8> {
         let Refusal(status, header, why) = *self;
         let why = &match content {
-            Content::Mqtt => why.to_owned(),
-            Content::Stomp => why.replace("MQTT", "STOMP").replace("mqtt", "v12.stomp"),
+            InnerProtocol::Mqtt => why.to_owned(),
+            InnerProtocol::Stomp => why.replace("MQTT", "STOMP").replace("mqtt", "v12.stomp"),
         };
         let words = match status {
             400 => "Bad Request",
@@ -95,14 +95,15 @@ impl Refusal {
 }
 
 /// Returns the response that upgrades the connection, and the compression that it announces.
-fn upgrade(
+fn accept_upgrade(
     request: &httparse::Request<'_, '_>,
-    rules: &WebRules,
+    rules: &WebSocketRules,
 ) -> Result<(Vec<u8>, Option<Deflate>), Refusal> {
-    let path = path(request.path.unwrap_or_default());
+    let path = target_path(request.path.unwrap_or_default());
     let is_same = path == rules.path || {
-        let wanted = segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
-        segments(&rules.path).is_some_and(|ours| ours == wanted)
+        let wanted =
+            normalized_segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
+        normalized_segments(&rules.path).is_some_and(|ours| ours == wanted)
     };
     if !is_same {
         return Err(Refusal(404, "", "There is nothing here. MQTT over WebSocket has another path."));
@@ -111,15 +112,16 @@ fn upgrade(
     if !matches!(method, "GET" | "HEAD") {
         return Err(Refusal(405, "allow: GET\r\n", "This is a port for MQTT over WebSocket."));
     }
-    if !rules.origins.as_ref().is_none_or(|origins| allow(origins, request)) {
+    if !rules.origins.as_ref().is_none_or(|origins| is_origin_allowed(origins, request)) {
         return Err(Refusal(403, "", "Pages of this origin may not connect."));
     }
-    let offered: Vec<&str> = words(request, "sec-websocket-protocol").collect();
+    let offered: Vec<&str> = header_list_items(request, "sec-websocket-protocol").collect();
     let chosen = rules.subprotocols.iter().find(|known| offered.contains(&known.as_str()));
     if chosen.is_none() && (rules.subprotocol_required || !offered.is_empty()) {
         return Err(Refusal(400, "", "MQTT over WebSocket needs the header Sec-WebSocket-Protocol: mqtt."));
     }
-    let has = |name, wanted: &str| words(request, name).any(|word| word.eq_ignore_ascii_case(wanted));
+    let has =
+        |name, wanted: &str| header_list_items(request, name).any(|word| word.eq_ignore_ascii_case(wanted));
     if request.version != Some(1) {
         return Err(Refusal(400, "", "WebSocket needs HTTP/1.1. For nginx: proxy_http_version 1.1."));
     }
@@ -139,7 +141,7 @@ fn upgrade(
     let key = key.ok_or(Refusal(400, "", "The header Sec-WebSocket-Key is missing."))?;
     let accept = derive_accept_key(key.as_bytes());
     let protocol = chosen.map_or(String::new(), |word| format!("sec-websocket-protocol: {word}\r\n"));
-    let offers = words(request, "sec-websocket-extensions");
+    let offers = header_list_items(request, "sec-websocket-extensions");
     let (compression, extension) =
         rules.compression.and_then(|ours| deflate::negotiate(ours, offers)).unzip();
     let extension = extension.map_or(String::new(), |value| format!("sec-websocket-extensions: {value}\r\n"));
@@ -150,7 +152,7 @@ fn upgrade(
 }
 
 /// Returns the path of a request target, which may be an absolute URL.
-fn path(target: &str) -> &str {
+fn target_path(target: &str) -> &str {
     let target = target.split(['?', '#']).next().unwrap_or_default();
     match target.split_once("://") {
         Some((scheme, rest)) if !scheme.contains('/') => rest.find('/').map_or("/", |at| &rest[at..]),
@@ -159,12 +161,12 @@ fn path(target: &str) -> &str {
 }
 
 /// Returns the decoded segments of a path, without `.` and `..`. A slash at the end is ignored. `None` if the path is malformed.
-fn segments(path: &str) -> Option<Vec<Vec<u8>>> {
+fn normalized_segments(path: &str) -> Option<Vec<Vec<u8>>> {
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     let mut found = Vec::new();
     for segment in path.split('/').filter(|_| !path.is_empty()) {
-        match decoded(segment)? {
+        match percent_decode(segment)? {
             dot if dot == b"." => {}
             dots if dots == b".." => drop(found.pop()),
             segment => found.push(segment),
@@ -174,7 +176,7 @@ fn segments(path: &str) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Decodes percent-encoded characters.
-fn decoded(segment: &str) -> Option<Vec<u8>> {
+fn percent_decode(segment: &str) -> Option<Vec<u8>> {
     let mut parts = segment.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
@@ -188,30 +190,36 @@ fn decoded(segment: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn allow(origins: &Origins, request: &httparse::Request<'_, '_>) -> bool {
-    match values(request, "origin").next() {
+fn is_origin_allowed(origins: &AllowedOrigins, request: &httparse::Request<'_, '_>) -> bool {
+    match header_values(request, "origin").next() {
         None => origins.absence,
         Some(origin) => origins.allowed.iter().any(|allowed| allowed.as_bytes() == origin),
     }
 }
 
-fn values<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+fn header_values<'a>(
+    request: &'a httparse::Request<'_, '_>,
+    name: &'a str,
+) -> impl Iterator<Item = &'a [u8]> {
     let is_meant = move |header: &&Header<'_>| header.name.eq_ignore_ascii_case(name);
     request.headers.iter().filter(is_meant).map(|header| header.value)
 }
 
 fn header<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> Option<&'a str> {
-    std::str::from_utf8(values(request, name).next()?).ok().map(str::trim)
+    std::str::from_utf8(header_values(request, name).next()?).ok().map(str::trim)
 }
 
 /// Returns the elements of a header that is a list and may occur several times.
-fn words<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> impl Iterator<Item = &'a str> {
-    let lines = values(request, name).filter_map(|value| std::str::from_utf8(value).ok());
+fn header_list_items<'a>(
+    request: &'a httparse::Request<'_, '_>,
+    name: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let lines = header_values(request, name).filter_map(|value| std::str::from_utf8(value).ok());
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|word| !word.is_empty())
 }
 
 /// Returns the first element of a list header. Each proxy appends an element, so the first one names the client.
-fn first_word<T: FromStr>(request: &httparse::Request<'_, '_>, name: &str) -> Option<T> {
+fn first_list_item<T: FromStr>(request: &httparse::Request<'_, '_>, name: &str) -> Option<T> {
     header(request, name)?.split([',', ' ']).find(|word| !word.is_empty())?.parse().ok()
 }
 
@@ -221,8 +229,8 @@ pub(super) mod tests {
 
     pub const UPGRADE: &str = "connection: keep-alive, Upgrade\r\nupgrade: WebSocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-protocol: mqtt\r\n";
 
-    pub fn rules() -> WebRules {
-        WebRules {
+    pub fn rules() -> WebSocketRules {
+        WebSocketRules {
             path: "/mqtt".into(),
             subprotocols: vec!["mqtt".into(), "mqtt-v3".into()],
             subprotocol_required: true,
@@ -231,24 +239,24 @@ pub(super) mod tests {
             address_header: "X-Forwarded-For".into(),
             port_header: "X-Forwarded-Port".into(),
             compression: None,
-            content: Content::Mqtt,
+            content: InnerProtocol::Mqtt,
         }
     }
 
     /// Returns the status of the response to a request line with further headers.
-    fn status(rules: &WebRules, line: &str, headers: &str) -> u16 {
+    fn status(rules: &WebSocketRules, line: &str, headers: &str) -> u16 {
         let request = format!("{line}\r\nhost: x\r\n{headers}\r\n");
         for cut in 0..request.len() {
-            let early = answer(&request.as_bytes()[..cut], rules);
-            assert!(!matches!(early, Answer::Upgrade { .. }), "{line} cut at {cut}");
+            let early = answer_request(&request.as_bytes()[..cut], rules);
+            assert!(!matches!(early, UpgradeOutcome::Upgrade { .. }), "{line} cut at {cut}");
         }
-        match answer(request.as_bytes(), rules) {
-            Answer::Incomplete => 0,
-            Answer::Upgrade { request: length, .. } => {
+        match answer_request(request.as_bytes(), rules) {
+            UpgradeOutcome::Incomplete => 0,
+            UpgradeOutcome::Upgrade { request: length, .. } => {
                 assert_eq!(length, request.len());
                 101
             }
-            Answer::Refusal { status, response } => {
+            UpgradeOutcome::Refusal { status, response } => {
                 let text = String::from_utf8(response).unwrap();
                 let (head, body) = text.split_once("\r\n\r\n").unwrap();
                 assert!(
@@ -268,8 +276,8 @@ pub(super) mod tests {
     fn the_example_of_the_rfc_is_accepted() {
         let request =
             format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}X-forwarded-FOR: 10.1.2.3, 10.0.0.1\r\n\r\n\x01\0");
-        let Answer::Upgrade { request: length, response, forwarded, .. } =
-            answer(request.as_bytes(), &rules())
+        let UpgradeOutcome::Upgrade { request: length, response, forwarded, .. } =
+            answer_request(request.as_bytes(), &rules())
         else {
             panic!("refused");
         };
@@ -308,15 +316,21 @@ pub(super) mod tests {
         for (line, headers, expected) in cases {
             assert_eq!(status(&rules(), line, headers), expected, "{line} {headers}");
         }
-        let free = WebRules { subprotocol_required: false, ..rules() };
+        let free = WebSocketRules { subprotocol_required: false, ..rules() };
         assert_eq!(status(&free, "GET /mqtt HTTP/1.1", ""), 426);
-        let origins = Some(Origins { allowed: vec!["https://a".into()], absence: false });
-        let strict = WebRules { origins, ..rules() };
+        let origins = Some(AllowedOrigins { allowed: vec!["https://a".into()], absence: false });
+        let strict = WebSocketRules { origins, ..rules() };
         assert_eq!(status(&strict, "GET /mqtt HTTP/1.1", UPGRADE), 403);
         assert_eq!(status(&strict, "GET /mqtt HTTP/1.1", &format!("{UPGRADE}origin: https://a\r\n")), 101);
-        assert!(matches!(answer(b"\x10\x0c\0\x04MQTT", &free), Answer::Refusal { status: 400, .. }));
+        assert!(matches!(
+            answer_request(b"\x10\x0c\0\x04MQTT", &free),
+            UpgradeOutcome::Refusal { status: 400, .. }
+        ));
         let endless = format!("GET /mqtt HTTP/1.1\r\nx: {}", "y".repeat(HEAD_BYTES_MAX));
-        assert!(matches!(answer(endless.as_bytes(), &free), Answer::Refusal { status: 431, .. }));
+        assert!(matches!(
+            answer_request(endless.as_bytes(), &free),
+            UpgradeOutcome::Refusal { status: 431, .. }
+        ));
     }
 
     #[test]
@@ -327,9 +341,9 @@ pub(super) mod tests {
         for other in ["//mqtt", "/mqtt//", "/MQTT", "/mqtt/x", "/mqtt%2F", "/", "/mqt"] {
             assert_eq!(status(&rules(), &format!("GET {other} HTTP/1.1"), UPGRADE), 404, "{other}");
         }
-        let nested = WebRules { path: "/a/b/".into(), ..rules() };
+        let nested = WebSocketRules { path: "/a/b/".into(), ..rules() };
         assert_eq!(status(&nested, "GET /a/b HTTP/1.1", UPGRADE), 101);
-        let root = WebRules { path: "/".into(), ..rules() };
+        let root = WebSocketRules { path: "/".into(), ..rules() };
         assert_eq!(status(&root, "GET / HTTP/1.1", UPGRADE), 101);
     }
 }

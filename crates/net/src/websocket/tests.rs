@@ -8,7 +8,7 @@ use mio::net::UnixStream;
 use tungstenite::protocol::frame::{Frame, FrameHeader, FrameSocket};
 
 use super::request::tests::{UPGRADE, rules};
-use super::{WebRules, WebStream};
+use super::{WebSocketRules, WebStream};
 use crate::socket::Socket;
 use crate::wire::Wire;
 
@@ -24,8 +24,10 @@ impl Pair {
     /// Sends the upgrade request, and these bytes with it.
     pub fn upgrade(compression: Option<Deflate>, behind: &[u8]) -> Pair {
         let (server, client) = UnixStream::pair().unwrap();
-        let server =
-            WebStream::new(Wire::Plain(Socket::Unix(server)), Arc::new(WebRules { compression, ..rules() }));
+        let server = WebStream::new(
+            Wire::Plain(Socket::Unix(server)),
+            Arc::new(WebSocketRules { compression, ..rules() }),
+        );
         let mut pair = Pair { server, client, capacity: 4096, received: Vec::new() };
         let offer = "Sec-WebSocket-Extensions: other, permessage-deflate; client_max_window_bits";
         let request = format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}{offer}\r\n\r\n");
@@ -36,13 +38,13 @@ impl Pair {
 
     pub fn logged_in(options: Deflate) -> Pair {
         let mut pair = Pair::upgrade(Some(options), &[]);
-        pair.server.logged_in();
+        pair.server.mark_authenticated();
         pair
     }
 
     fn plain() -> Pair {
         let mut pair = Pair::upgrade(None, &[]);
-        pair.server.logged_in();
+        pair.server.mark_authenticated();
         pair
     }
 
@@ -56,7 +58,7 @@ impl Pair {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
                     self.received.extend_from_slice(&buffer[..count]);
-                    if count < buffer.len() && !self.server.may_hold_more() {
+                    if count < buffer.len() && !self.server.may_have_buffered_input() {
                         return Ok(reads);
                     }
                 }
@@ -77,7 +79,7 @@ impl Pair {
     fn drain(&mut self) -> Vec<Frame> {
         let mut bytes = self.output();
         while self.server.has_unsent() {
-            self.server.push().unwrap();
+            self.server.flush_unsent().unwrap();
             bytes.extend(self.output());
         }
         let mut frames = FrameSocket::new(Cursor::new(bytes));
@@ -177,7 +179,7 @@ fn a_large_message_behind_the_connect_needs_the_login() {
         pair.client.write_all(&[frame(0x82, b"connect"), frame(0x82, &large)].concat()).unwrap();
         assert_eq!(pair.server.read(&mut [0; 10_000]).unwrap(), 7);
         if logs_in {
-            pair.server.logged_in();
+            pair.server.mark_authenticated();
         }
         assert_eq!((pair.send(&[]).is_ok(), pair.received == large), (logs_in, logs_in));
     }

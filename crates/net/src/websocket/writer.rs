@@ -1,4 +1,4 @@
-//! Writes frames to a client. A large payload goes to the wire from the caller's buffers.
+//! Writes WebSocket frames to a client. A large payload is written straight from the caller's buffers, without a copy.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice, Write};
@@ -6,16 +6,17 @@ use std::io::{self, IoSlice, Write};
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 
-use super::Content;
+use super::InnerProtocol;
 use super::deflate::Deflater;
 use crate::pieces;
 use crate::wire::{Wire, write_some};
 
 /// Maximum length of a message. With its header it fills four TLS records.
 const MESSAGE_BYTES_MAX: usize = (64 << 10) - 4;
-/// A payload up to this length is copied behind its header, as the kernel handles one piece faster than two.
+/// A payload up to this length is copied after its header, as the kernel writes one slice faster than two.
 const COPIED_BYTES_MAX: usize = 4 << 10;
-/// Unsent pongs above which a ping gets no answer. A client that never reads must not fill the memory.
+/// Maximum number of bytes of unsent pongs. Further pings get no answer, so a client that never reads cannot fill the
+/// memory.
 const PONG_BYTES_MAX: usize = 32 << 10;
 
 thread_local! {
@@ -25,7 +26,7 @@ thread_local! {
 
 /// The sending side of a WebSocket.
 pub struct Writer {
-    pub content: Content,
+    pub content: InnerProtocol,
     /// Bytes that the wire has not taken: the rest of one message, and control frames behind it.
     unsent: Vec<u8>,
     /// No frame may follow a close frame (RFC 6455 §5.5.1).
@@ -33,7 +34,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(content: Content) -> Writer {
+    pub fn new(content: InnerProtocol) -> Writer {
         Writer { content, unsent: Vec::new(), is_closed: false }
     }
 
@@ -47,15 +48,17 @@ impl Writer {
         if self.is_closed {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        if !self.push(wire)? {
+        if !self.flush_unsent(wire)? {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        if self.content == Content::Stomp {
-            return self.write_whole(wire, pieces);
+        if self.content == InnerProtocol::Stomp {
+            return self.write_as_one_message(wire, pieces);
         }
-        let length = pieces::length(pieces).min(MESSAGE_BYTES_MAX);
+        let length = pieces::total_length(pieces).min(MESSAGE_BYTES_MAX);
         let compressed = match deflater {
-            Some(deflater) => deflater.compress(pieces::joined(pieces, 0..length, &mut Vec::new()))?,
+            Some(deflater) => {
+                deflater.compress(pieces::contiguous_range(pieces, 0..length, &mut Vec::new()))?
+            }
             None => None,
         };
         let opcode = OpCode::Data(Data::Binary);
@@ -67,12 +70,12 @@ impl Writer {
         Ok(length)
     }
 
-    /// Browsers give a text message to their script as a string, and simple clients understand nothing else.
+    /// Writes all pieces as one message, as text if they are UTF-8: simple STOMP clients in browsers understand only text.
     #[inline(never)]
-    fn write_whole(&mut self, wire: &mut Wire, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+    fn write_as_one_message(&mut self, wire: &mut Wire, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         let is_text = pieces.iter().all(|piece| str::from_utf8(piece).is_ok());
         let opcode = OpCode::Data(if is_text { Data::Text } else { Data::Binary });
-        let length = pieces::length(pieces);
+        let length = pieces::total_length(pieces);
         self.write_frame(wire, &FrameHeader { opcode, ..FrameHeader::default() }, pieces, length)?;
         Ok(length)
     }
@@ -89,24 +92,24 @@ impl Writer {
             append_header(header, length, head);
             if length <= COPIED_BYTES_MAX {
                 pieces::append(payload, 0..length, head);
-                return self.send_or_keep(wire, &[IoSlice::new(head)]);
+                return self.send_or_buffer(wire, &[IoSlice::new(head)]);
             }
-            let frame = std::iter::once(&head[..]).chain(pieces::within(payload, 0..length));
-            self.send_or_keep(wire, &frame.map(IoSlice::new).collect::<Vec<_>>())
+            let frame = std::iter::once(&head[..]).chain(pieces::slices_in_range(payload, 0..length));
+            self.send_or_buffer(wire, &frame.map(IoSlice::new).collect::<Vec<_>>())
         })
     }
 
-    fn send_or_keep(&mut self, wire: &mut Wire, frame: &[IoSlice<'_>]) -> io::Result<()> {
+    fn send_or_buffer(&mut self, wire: &mut Wire, frame: &[IoSlice<'_>]) -> io::Result<()> {
         let sent = match wire.write_vectored(frame) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
             outcome => outcome?,
         };
-        pieces::append(frame, sent..pieces::length(frame), &mut self.unsent);
+        pieces::append(frame, sent..pieces::total_length(frame), &mut self.unsent);
         Ok(())
     }
 
-    /// Queues a pong or a close frame for [`Writer::push`].
-    pub fn queue(&mut self, kind: Control, payload: &[u8]) {
+    /// Queues a pong or a close frame for [`Writer::flush_unsent`].
+    pub fn queue_control_frame(&mut self, kind: Control, payload: &[u8]) {
         let is_full = self.unsent.len() > MESSAGE_BYTES_MAX + PONG_BYTES_MAX;
         if self.is_closed || (is_full && kind == Control::Pong) {
             return;
@@ -121,12 +124,12 @@ impl Writer {
         !self.unsent.is_empty()
     }
 
-    /// Sends unsent bytes, also those of the wire. Returns true if none are left.
-    pub fn push(&mut self, wire: &mut Wire) -> io::Result<bool> {
+    /// Sends the unsent bytes of this writer and of the TLS layer. Returns true if none are left.
+    pub fn flush_unsent(&mut self, wire: &mut Wire) -> io::Result<bool> {
         if let sent @ 1.. = write_some(wire, &self.unsent)? {
             self.unsent = self.unsent.split_off(sent);
         }
-        Ok(self.unsent.is_empty() && wire.push()?)
+        Ok(self.unsent.is_empty() && wire.flush_unsent()?)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{Handshake, Local, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity};
 use discovery::DiscoveryHandle;
 use net::wire::Wire;
 use platform::Clock;
@@ -16,16 +16,16 @@ use super::message::ControlMessage;
 use super::probe;
 use crate::shard::message::LaneOut;
 
-/// Most handshakes at a time.
+/// Maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 256;
-/// Pause after a connection that could not be accepted, as when no descriptor is free.
+/// Delay before the next `accept` after an error, such as when no file descriptor is free.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// Accepts peers for ever.
-pub async fn accept(
+/// Accepts connections from peers in an endless loop.
+pub async fn accept_peers(
     listener: tokio::net::TcpListener,
     settings: BusSettings,
-    local: impl Fn() -> Local + Clone + 'static,
+    local: impl Fn() -> HandshakeIdentity + Clone + 'static,
     clock: Arc<Clock>,
     control: Sender<ControlMessage>,
     discovery: Arc<DiscoveryHandle>,
@@ -41,7 +41,7 @@ pub async fn accept(
             }
         };
         handshakes.retain(|handshake| !handshake.is_finished());
-        // Strangers may hold all slots without sending anything. The oldest handshake ends then: one of a peer is short.
+        // Unverified peers may fill all slots and send nothing. Abort the oldest handshake: a real peer finishes quickly.
         if handshakes.len() >= HANDSHAKES_MAX
             && let Some(oldest) = handshakes.pop_front()
         {
@@ -50,7 +50,7 @@ pub async fn accept(
         let (settings, local, clock, control, discovery) =
             (settings.clone(), local.clone(), clock.clone(), control.clone(), discovery.clone());
         handshakes.push_back(tokio::task::spawn_local(async move {
-            if let Some(message) = greet(tcp, &settings, local(), clock, &discovery).await {
+            if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &discovery).await {
                 control.send(message);
             }
         }));
@@ -59,19 +59,19 @@ pub async fn accept(
 
 /// Runs the handshake of an incoming connection. Returns the message that hands the connection to the control thread. A probe is
 /// answered here.
-async fn greet(
+async fn handshake_incoming(
     tcp: tokio::net::TcpStream,
     settings: &BusSettings,
-    local: Local,
+    local: HandshakeIdentity,
     clock: Arc<Clock>,
     discovery: &DiscoveryHandle,
 ) -> Option<ControlMessage> {
     let from = tcp.peer_addr().ok();
     set_socket_options(&tcp);
     let tcp = mio::net::TcpStream::from_std(tcp.into_std().ok()?);
-    let wire = match settings.server() {
+    let wire = match settings.tls_server_config() {
         Ok(None) => Wire::plain(tcp),
-        Ok(Some(config)) => Wire::link_from(tcp, config).ok()?,
+        Ok(Some(config)) => Wire::accept_link_tls(tcp, config).ok()?,
         Err(error) => {
             tracing::error!(%error, "TLS between nodes cannot be used");
             return None;
@@ -87,24 +87,24 @@ async fn greet(
         }
     };
     match peer.purpose {
-        Purpose::Control => {
+        ConnectionPurpose::Control => {
             Some(ControlMessage::LinkUp { dial: None, own, peer: Box::new(peer), wire: Box::new(wire), rest })
         }
-        Purpose::Data(lane) => {
+        ConnectionPurpose::Data(lane) => {
             Some(ControlMessage::LaneIn { own, peer: Box::new(peer), lane, wire: Box::new(wire), rest })
         }
-        Purpose::Reverse(lane) => {
+        ConnectionPurpose::Reverse(lane) => {
             let (node, incarnation) = (peer.id, peer.incarnation);
             let made = Some(Box::new(LaneOut { incarnation, wire, rest }));
             Some(ControlMessage::LaneOut { node, shard: usize::from(lane), made })
         }
-        Purpose::Probe => {
-            // The node may be looking for others because its cluster is older: this node may want to join it, and need not wait
-            // for its own next round of discovery.
+        ConnectionPurpose::Probe => {
+            // The probing node belongs to a higher-ranked (older) cluster, which this node may want to join. Start a
+            // discovery round now instead of waiting for the next one.
             if peer.rank().precedes(local.rank()) && !peer.standing.stays_out {
                 discovery.start_round();
             }
-            probe::serve(PeerConnection { peer, wire, rest }, settings.clone(), local, clock).await;
+            probe::answer_probe(PeerConnection { peer, wire, rest }, settings.clone(), local, clock).await;
             None
         }
     }

@@ -1,19 +1,20 @@
-//! Effects of changed access records on the clients of this node.
+//! Applies changes of the access control records (bans, ACL) to the clients of this node.
 
 use auth::Kind;
 
-use super::effects::NodeFx;
+use super::effects::ClusterEffects;
 use crate::events::NodeEvent;
-use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home};
+use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home_shard_index};
 
-impl NodeFx {
+impl ClusterEffects {
     /// Disconnects clients that were banned, and has permissions checked again if they have changed.
     pub(super) fn apply_access_changes(&mut self) {
         for (kind, who) in self.data.access.take_banned() {
             tracing::info!(kind = kind.word(), who, "banned");
-            // A client id has one home shard. Flapping detection bans many of them, so the other shards need not search.
+            // For a client id, tell only its home shard. Flapping detection bans many client ids, so this saves many
+            // searches.
             let is_client = kind == Kind::ClientId;
-            let home = home(&who, self.shards.len());
+            let home = home_shard_index(&who, self.shards.len());
             for shard in if is_client { &self.shards[home..=home] } else { &self.shards } {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
@@ -22,13 +23,13 @@ impl NodeFx {
             self.watchers.notify(NodeEvent::RulesChanged);
         }
         if self.data.access.take_acl_changed() {
-            recheck(&self.shards);
+            recheck_acl(&self.shards);
         }
     }
 }
 
-/// Has every shard check the permissions of its clients again.
-pub fn recheck(shards: &[ShardHandle]) {
+/// Tells every shard to check the permissions of its clients again.
+pub fn recheck_acl(shards: &[ShardHandle]) {
     for shard in shards {
         shard.tell(ShardCommand::RecheckAcl);
     }

@@ -14,7 +14,7 @@ use net::wire::Wire;
 
 use super::wire::AsyncWire;
 
-/// Longest time without an acknowledgement from the peer's kernel.
+/// TCP user timeout: maximum time that sent data may stay unacknowledged by the peer's kernel.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(12);
 
 /// Settings of the connections between nodes.
@@ -24,45 +24,48 @@ pub struct BusSettings {
     pub ipv6: bool,
     /// Port of epmd on every host, in epmd mode. Otherwise the number in a node's name determines its port.
     pub epmd: Option<u16>,
-    /// With TLS: the file that names the certificates, and the directory that its relative paths start from.
+    /// With TLS: the path of the file that lists the certificates, and the base directory for relative paths in that file.
     pub tls: Option<(PathBuf, PathBuf)>,
-    /// The cookie, then further cookies that peers may use.
+    /// The cookie of this node, followed by additional cookies that are accepted from peers.
     pub cookies: Vec<Vec<u8>>,
 }
 
 impl BusSettings {
-    /// TLS for outgoing connections. Reads the files each time, so that new certificates need no restart.
-    pub(super) fn client(&self) -> Result<Option<Arc<rustls::ClientConfig>>, String> {
+    /// Builds the TLS config for outgoing connections. Reads the files each time, so new certificates need no restart.
+    pub(super) fn tls_client_config(&self) -> Result<Option<Arc<rustls::ClientConfig>>, String> {
         let Some((path, root)) = &self.tls else { return Ok(None) };
         let side = ssl_dist::read(path, root)?.client;
-        tls::client(&files(&side)).map(Some).map_err(|e| e.to_string())
+        tls::client_config(&tls_files(&side)).map(Some).map_err(|e| e.to_string())
     }
 
-    /// TLS for incoming connections.
-    pub(super) fn server(&self) -> Result<Option<Arc<rustls::ServerConfig>>, String> {
+    /// Builds the TLS config for incoming connections.
+    pub(super) fn tls_server_config(&self) -> Result<Option<Arc<rustls::ServerConfig>>, String> {
         let Some((path, root)) = &self.tls else { return Ok(None) };
         let side = ssl_dist::read(path, root)?.server;
-        tls::server(&files(&side)).map(Some).map_err(|e| e.to_string())
+        tls::server_config(&tls_files(&side)).map(Some).map_err(|e| e.to_string())
     }
 
     /// The certificate for incoming connections.
     pub fn certificate(&self) -> Option<Certificate> {
         let (path, root) = self.tls.as_ref()?;
-        net::tls::installation::read("cluster", &ssl_dist::read(path, root).ok()?.server.certfile?)
+        net::tls::installation::read_certificate_info(
+            "cluster",
+            &ssl_dist::read(path, root).ok()?.server.certfile?,
+        )
     }
 
     /// Checks that the certificate files are usable.
     ///
     /// # Errors
-    /// The first fault, for operators.
-    pub fn check(&self) -> Result<(), String> {
-        self.client()?;
-        self.server()?;
+    /// Returns a description of the first fault, for operators.
+    pub fn check_certificates(&self) -> Result<(), String> {
+        self.tls_client_config()?;
+        self.tls_server_config()?;
         Ok(())
     }
 }
 
-fn files(side: &ssl_dist::DistSide) -> TlsFiles {
+fn tls_files(side: &ssl_dist::DistTlsOptions) -> TlsFiles {
     TlsFiles {
         certfile: side.certfile.clone().unwrap_or_default(),
         keyfile: side.keyfile.clone().unwrap_or_default(),
@@ -77,22 +80,22 @@ fn files(side: &ssl_dist::DistSide) -> TlsFiles {
 pub struct PeerConnection {
     pub peer: Peer,
     pub wire: Wire,
-    /// Bytes that have arrived behind the handshake.
+    /// Bytes that were received after the end of the handshake.
     pub rest: Vec<u8>,
 }
 
-/// Sets the socket options of a connection between nodes. Small messages leave at once. Lost packets are repeated at a constant
-/// interval: with intervals that double, a link that loses a third of its packets is silent for so long that its node counts as
-/// down.
+/// Sets the socket options of a connection between nodes. Small messages are sent without delay. Lost packets are
+/// retransmitted at a constant interval: with exponential back-off, a link that loses a third of its packets is silent for
+/// so long that its node counts as down.
 pub(super) fn set_socket_options(tcp: &tokio::net::TcpStream) {
     let socket = socket2::SockRef::from(tcp);
     let _ = socket.set_tcp_nodelay(true);
     let _ = socket.set_tcp_thin_linear_timeouts(true);
-    // A firewall may have forgotten an idle connection and drop its packets. The time limit ends it, and another one is made.
+    // A firewall may silently drop the packets of an idle connection. The timeout closes that connection, so it is reopened.
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
 }
 
-/// Runs a handshake to its end, or to its time limit. `out` are the first bytes to send.
+/// Runs a handshake until it ends or times out. `out` holds the first bytes to send.
 pub(super) async fn run_handshake(
     wire: Wire,
     mut handshake: Handshake,
@@ -119,8 +122,8 @@ pub(super) async fn run_handshake(
                     Err(e) => return Err(broken(e)),
                 }
             }
-            let pushed = wire.try_push().map_err(broken)?;
-            // The last message has to leave before the handshake ends, also a refusal.
+            let pushed = wire.try_flush().map_err(broken)?;
+            // Flush the last message, even if it is a refusal, before ending the handshake.
             if out.is_empty()
                 && pushed
                 && let Some(end) = end.take()
@@ -134,9 +137,10 @@ pub(super) async fn run_handshake(
                 match wire.try_read(&mut buffer) {
                     Ok(0) => return Err(Cause::Closed),
                     Ok(count) => {
-                        // The first bytes arrive when the TLS handshake is complete.
+                        // Data can only be read after the TLS handshake is complete, so the keying material is available
+                        // now.
                         if let Some(material) = wire.keying_material() {
-                            handshake.bind(&material);
+                            handshake.bind_to_tls_channel(&material);
                         } else if encrypted {
                             return Err(Cause::BadCertificate);
                         }

@@ -1,4 +1,4 @@
-//! Commands of other threads and tasks of this node.
+//! Executes the commands that other threads and tasks of this node send to the control thread.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use super::Control;
 use super::message::{AlarmCommand, ControlCommand};
 use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT_GROUPS, REQUEST_API, ROUTES};
 use crate::alarms::Alarms;
-use crate::shard::message::answer;
+use crate::shard::message::send_reply;
 use crate::status::ClusterStatus;
 
 impl Control {
     pub(super) fn execute(&mut self, command: ControlCommand) {
-        // Several commands take the lock of the retained messages themselves.
-        self.fx.data.release_lock();
+        // Release the lock on the retained messages first, because several commands take it themselves.
+        self.fx.data.release_retained_lock();
         match command {
-            ControlCommand::Uptime(reply) => answer(reply, self.started.elapsed()),
-            ControlCommand::Status(reply) => answer(reply, self.cluster_status()),
-            ControlCommand::ClusterId(reply) => answer(reply, self.node.identity().cluster),
+            ControlCommand::Uptime(reply) => send_reply(reply, self.started.elapsed()),
+            ControlCommand::Status(reply) => send_reply(reply, self.cluster_status()),
+            ControlCommand::ClusterId(reply) => send_reply(reply, self.node.identity().cluster),
             ControlCommand::PendingLeaveNotices { cluster, reply } => {
-                answer(reply, self.node.pending_leave_notices(cluster));
+                send_reply(reply, self.node.pending_leave_notices(cluster));
             }
             ControlCommand::Cluster(command, reply) => {
                 self.command_serial += 1;
@@ -33,54 +33,54 @@ impl Control {
                 let status = self.node.status();
                 let state = discovery::NodeState {
                     rank: self.update_rank(),
-                    missed_by: self.node.vacancy().map(|vacancy| vacancy.cluster),
-                    stays_out: self.node.discovery() != cluster::Discovery::On,
+                    missed_by: self.node.replaced_member().map(|replaced_member| replaced_member.cluster),
+                    stays_out: self.node.discovery() != cluster::DiscoveryMode::On,
                     running: status.running,
                     stopped: status.stopped,
                 };
-                answer(reply, state);
+                send_reply(reply, state);
             }
-            ControlCommand::DiscoverySwitch(reply) => answer(reply, self.node.discovery()),
+            ControlCommand::DiscoverySwitch(reply) => send_reply(reply, self.node.discovery()),
             ControlCommand::DialDiscovered(name) => {
                 let now = self.fx.clock.cluster_now();
                 self.node.dial_discovered(&name, now, &mut self.fx);
             }
             ControlCommand::AskMember { name, body, limit, reply } => {
                 let Some(id) = self.node.member_named(&name).map(|member| member.id) else {
-                    return answer(reply, Err(Cause::NodeNotInCluster));
+                    return send_reply(reply, Err(Cause::NodeNotInCluster));
                 };
                 let now = self.fx.clock.cluster_now();
                 match self.node.request(id, REQUEST_API, &body, limit, now) {
                     Ok(request) => drop(self.fx.requests.insert(request, reply)),
-                    Err(cause) => answer(reply, Err(cause)),
+                    Err(cause) => send_reply(reply, Err(cause)),
                 }
             }
             ControlCommand::Respond { request, body } => self.node.respond(request, Ok(&body)),
             ControlCommand::DuplicateNodes { mut nodes, reply } => {
                 let is_duplicate = |name| self.node.has_duplicate(&name);
                 nodes.retain(|node| NodeName::parse(node).is_ok_and(is_duplicate));
-                answer(reply, nodes);
+                send_reply(reply, nodes);
             }
-            ControlCommand::Stances(reply) => self.ask_stances(reply),
-            ControlCommand::HasQueuedHandoffs(reply) => answer(reply, !self.fx.handoffs.is_empty()),
-            ControlCommand::CatchUp(reply) => answer(reply, self.catch_up()),
-            ControlCommand::UnreachedNodes(reply) => answer(reply, self.unreached()),
-            ControlCommand::LaneLags(lags) => self.report_lags(&lags),
-            ControlCommand::Links { backlogs, reply } => answer(reply, self.member_links(&backlogs)),
-            ControlCommand::Events(reply) => answer(reply, self.recent_events.latest_first()),
-            ControlCommand::Metrics(reply) => answer(reply, self.metrics()),
-            ControlCommand::Routes(reply) => answer(reply, self.fx.routes()),
-            ControlCommand::SharedGroups(reply) => answer(reply, self.fx.shared_groups()),
-            ControlCommand::BackupDir(reply) => answer(reply, self.fx.data.backup_dir()),
-            ControlCommand::MoveDataAside(why, reply) => answer(reply, self.move_data_aside(&why)),
-            ControlCommand::StartAnew => self.start_anew(),
-            ControlCommand::AwaitedRules(reply) => answer(reply, self.rules_arrived_at()),
+            ControlCommand::HandoffStatuses(reply) => self.ask_handoff_statuses(reply),
+            ControlCommand::HasQueuedHandoffs(reply) => send_reply(reply, !self.fx.handoffs.is_empty()),
+            ControlCommand::CatchUp(reply) => send_reply(reply, self.catch_up_progress()),
+            ControlCommand::UnreachedNodes(reply) => send_reply(reply, self.members_with_missing_lanes()),
+            ControlCommand::LaneLags(lags) => self.update_lag_alarm(&lags),
+            ControlCommand::Links { backlogs, reply } => send_reply(reply, self.member_links(&backlogs)),
+            ControlCommand::Events(reply) => send_reply(reply, self.recent_events.latest_first()),
+            ControlCommand::Metrics(reply) => send_reply(reply, self.metrics()),
+            ControlCommand::Routes(reply) => send_reply(reply, self.fx.routes()),
+            ControlCommand::SharedGroups(reply) => send_reply(reply, self.fx.shared_groups()),
+            ControlCommand::BackupDir(reply) => send_reply(reply, self.fx.data.backup_dir()),
+            ControlCommand::MoveDataAside(why, reply) => send_reply(reply, self.move_data_aside(&why)),
+            ControlCommand::StartAnew => self.resume_after_wipe(),
+            ControlCommand::AwaitedRules(reply) => send_reply(reply, self.rules_arrived_at()),
             ControlCommand::RulesRun(arrived_at, reply) => {
-                self.note_rules_run(arrived_at);
-                answer(reply, ());
+                self.record_rules_running(arrived_at);
+                send_reply(reply, ());
             }
-            ControlCommand::Records(command) => self.execute_on_records(command),
-            ControlCommand::Alarms(command) => execute_on_alarms(&mut self.alarms, command),
+            ControlCommand::Records(command) => self.execute_record_command(command),
+            ControlCommand::Alarms(command) => execute_alarm_command(&mut self.alarms, command),
         }
     }
 
@@ -112,14 +112,14 @@ impl Control {
     }
 }
 
-fn execute_on_alarms(alarms: &mut Alarms, command: AlarmCommand) {
+fn execute_alarm_command(alarms: &mut Alarms, command: AlarmCommand) {
     match command {
-        AlarmCommand::Active(reply) => answer(reply, alarms.active().cloned().collect()),
-        AlarmCommand::Past(reply) => answer(reply, alarms.past().cloned().collect()),
-        AlarmCommand::ClearPast => alarms.clear_past(),
+        AlarmCommand::Active(reply) => send_reply(reply, alarms.active().cloned().collect()),
+        AlarmCommand::Past(reply) => send_reply(reply, alarms.history().cloned().collect()),
+        AlarmCommand::ClearPast => alarms.clear_history(),
         AlarmCommand::Activate { name, details, message } => alarms.activate(&name, details, message),
         AlarmCommand::Update { name, details, message } => alarms.update(&name, details, message),
-        AlarmCommand::Deactivate { name, reply } => answer(reply, alarms.deactivate(&name)),
+        AlarmCommand::Deactivate { name, reply } => send_reply(reply, alarms.deactivate(&name)),
         AlarmCommand::Configure(settings) => alarms.configure(settings),
         AlarmCommand::ListenerFaults(faults) => alarms.set_listener_faults(&faults),
         AlarmCommand::MemoryShortage(metrics) => alarms.set_memory_shortage(metrics),

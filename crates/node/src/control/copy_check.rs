@@ -1,34 +1,38 @@
-//! Starts on the data of a member under another name. Either the host has a new address, or the data is a copy and the original
-//! still runs.
+//! Checks a node that starts with a member's data directory but under another name. Either the host has a new address, or
+//! the data is a copy and the original node still runs.
 
 use std::time::Duration;
 
 use cluster::Cause;
-use cluster::bus::handshake::{Local, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, HandshakeIdentity};
 use platform::Clock;
 
 use super::bus::BusSettings;
 use super::dial;
 
-/// Time limit for an answer at the former address. Usually nothing listens there any more.
+/// Timeout for an answer from the node's former address. Usually nothing listens there any more.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// Asks the former address whether this member runs there.
+/// Probes the node's former address to check that the same member is not still running there.
 ///
 /// # Errors
-/// It does: the data is a copy, and two processes must not run as one member.
-pub async fn refuse_copy(setup: &cluster::Setup, bus: &BusSettings, clock: &Clock) -> Result<(), String> {
+/// Fails if the member runs there: the data directory is then a copy, and two processes must not run as one member.
+pub async fn ensure_data_is_not_a_copy(
+    setup: &cluster::Setup,
+    bus: &BusSettings,
+    clock: &Clock,
+) -> Result<(), String> {
     let Some(was) = setup.renamed_from() else { return Ok(()) };
-    let local = Local {
+    let local = HandshakeIdentity {
         id: was.id,
         name: setup.name.clone(),
         incarnation: was.incarnation,
         cluster: was.cluster,
         cookies: bus.cookies.clone(),
         capabilities: 0,
-        standing: cluster::Standing::default(),
+        standing: cluster::RankFactors::default(),
     };
-    let dialling = dial::dial(bus, local, was.name.clone(), Purpose::Probe, clock);
+    let dialling = dial::dial(bus, local, was.name.clone(), ConnectionPurpose::Probe, clock);
     if let Ok(Err(Cause::Myself)) = tokio::time::timeout(ANSWER_LIMIT, dialling).await {
         return Err(format!(
             "{} cannot start: its data directory is a copy of that of {}, which runs. To make it a node of its own, start it \

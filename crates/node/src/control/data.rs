@@ -1,5 +1,5 @@
-//! This node's data on disk: the members' record, retained and delayed messages, and access records; and its backup before a
-//! wipe.
+//! This node's data on disk: the membership state, retained and delayed messages, and access control records. Also makes the
+//! backup before the data is wiped.
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -16,28 +16,28 @@ use platform::disk::Disk;
 use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
 use crate::atomic_file::write_atomically;
-use crate::delayed::Delayed;
+use crate::delayed::DelayedStore;
 use crate::registrations::RegistrationStore;
 use crate::retained::RetainedStore;
-use crate::shard::Shared;
+use crate::shard::SharedNodeState;
 
-/// The data of this node, as the control thread changes it.
+/// The on-disk data of this node that the control thread changes.
 pub struct NodeData {
     dir: PathBuf,
     pub(super) retained: Arc<RwLock<RetainedStore>>,
-    /// The write lock on `retained`, taken when the cluster machine first uses the records in a turn.
+    /// Write lock on `retained`, taken when the cluster state machine first uses the records in a loop iteration.
     retained_lock: Option<ArcRwLockWriteGuard<RawRwLock, RetainedStore>>,
-    delayed: Arc<Delayed>,
+    delayed: Arc<DelayedStore>,
     pub(super) access: AccessStore,
     pub(super) registrations: RegistrationStore,
     pub(super) disk: Disk,
-    /// The latest members' record, if the disk has refused it.
+    /// The latest membership state, if writing it to disk has failed.
     unwritten_state: Option<Vec<u8>>,
 }
 
 impl NodeData {
     pub(super) fn new(
-        shared: &Shared,
+        shared: &SharedNodeState,
         access: AccessStore,
         registrations: RegistrationStore,
         dir: PathBuf,
@@ -54,8 +54,8 @@ impl NodeData {
         }
     }
 
-    /// The records of a replicated map; `None` if this version does not know it. The retained messages stay locked until
-    /// [`NodeData::release_lock`].
+    /// Returns the records of a replicated map; `None` if this version does not know the map. The retained messages stay
+    /// locked until [`NodeData::release_retained_lock`].
     pub(super) fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {
         match map {
             ACCESS => Some(&mut self.access),
@@ -68,14 +68,14 @@ impl NodeData {
         }
     }
 
-    /// Releases the lock that [`NodeData::records`] has taken. Any other use of the retained messages on this thread would
-    /// deadlock before that.
-    pub(super) fn release_lock(&mut self) {
+    /// Releases the lock that [`NodeData::records`] has taken. Until then, any other access to the retained messages from
+    /// this thread would deadlock.
+    pub(super) fn release_retained_lock(&mut self) {
         self.retained_lock = None;
     }
 
-    /// Writes the members' record. If the disk refuses it, [`NodeData::retry_persist`] tries again.
-    pub(super) fn persist(&mut self, state: &[u8]) {
+    /// Writes the membership state to disk. If the write fails, [`NodeData::retry_persist_state`] tries again.
+    pub(super) fn persist_cluster_state(&mut self, state: &[u8]) {
         let written = state_file::write(&self.dir, state);
         let was_written = self.unwritten_state.is_none();
         self.unwritten_state = written.is_err().then(|| state.to_vec());
@@ -88,26 +88,26 @@ impl NodeData {
         }
     }
 
-    /// Writes the members' record again if the disk has refused it.
-    pub(super) fn retry_persist(&mut self) {
+    /// Writes the membership state again if the last write has failed.
+    pub(super) fn retry_persist_state(&mut self) {
         if let Some(state) = self.unwritten_state.clone() {
-            self.persist(&state);
+            self.persist_cluster_state(&state);
         }
     }
 
-    /// The directory for copies of data that a wipe deletes.
+    /// Returns the directory for the backups that are made before the node's data is wiped.
     pub(super) fn backup_dir(&self) -> PathBuf {
         self.dir.join("backup")
     }
 
     /// Deletes all messages and access records. The caller has made a copy with [`NodeData::back_up`].
-    pub(super) fn wipe(&mut self, why: &cluster::Wipe) {
-        self.release_lock();
+    pub(super) fn wipe(&mut self, why: &cluster::WipeReason) {
+        self.release_retained_lock();
         self.retained.write().wipe();
         self.access.wipe();
         self.registrations.wipe();
-        // Like replicated sessions, delayed messages with copies follow a node that joins, and stay in the cluster that it leaves.
-        if self.delayed.has_copies && matches!(why, cluster::Wipe::Join(_)) {
+        // Like replicated sessions, delayed messages with Raft log copies follow a joining node, but not a leaving node.
+        if self.delayed.has_copies && matches!(why, cluster::WipeReason::Join(_)) {
             return;
         }
         if let count @ 1.. = self.delayed.count() {
@@ -121,10 +121,11 @@ impl NodeData {
         }
     }
 
-    /// Copies the members' record, messages, replicated sessions and access records to a new directory below [`NodeData::backup_dir`].
+    /// Copies the membership state, messages, replicated sessions and access records to a new directory in
+    /// [`NodeData::backup_dir`].
     pub(super) fn back_up(&mut self) -> io::Result<()> {
-        self.release_lock();
-        make_complete_dir(&self.backup_dir().join(Clock::epoch().0.to_string()), |dir| {
+        self.release_retained_lock();
+        create_and_fill_dir(&self.backup_dir().join(Clock::epoch().0.to_string()), |dir| {
             let state = self.dir.join(STATE_FILE);
             if state.exists() {
                 std::fs::copy(&state, dir.join(STATE_FILE))?;
@@ -145,12 +146,12 @@ impl NodeData {
     }
 }
 
-/// Makes a directory with the files that `fill` writes. Only the owner can read it: it holds messages of clients. If `fill`
-/// fails, the directory is removed, because the next attempt needs its space.
-fn make_complete_dir(dir: &Path, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Creates a directory with the files that `fill` writes. Only the owner can read it, because it holds client messages. If
+/// `fill` fails, the directory is removed to free the space for the next attempt.
+fn create_and_fill_dir(dir: &Path, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     fill(dir).inspect_err(|_| {
-        // The error of `fill` is the one to report.
+        // Ignore errors of the cleanup, so that the error of `fill` is reported.
         let _ = std::fs::remove_dir_all(dir);
     })
 }
@@ -163,12 +164,12 @@ mod tests {
     fn a_backup_that_does_not_fit_on_the_disk_is_removed() {
         let root = tempfile::tempdir().expect("a directory");
         let (partial, complete) = (root.path().join("backup/1"), root.path().join("backup/2"));
-        let failed = make_complete_dir(&partial, |dir| {
+        let failed = create_and_fill_dir(&partial, |dir| {
             write_atomically(&dir.join("first"), b"x")?;
             Err(io::ErrorKind::StorageFull.into())
         });
         assert_eq!(failed.map_err(|error| error.kind()), Err(io::ErrorKind::StorageFull));
-        make_complete_dir(&complete, |dir| write_atomically(&dir.join("first"), b"x")).expect("fits");
+        create_and_fill_dir(&complete, |dir| write_atomically(&dir.join("first"), b"x")).expect("fits");
         assert!(!partial.exists() && complete.join("first").exists());
     }
 }

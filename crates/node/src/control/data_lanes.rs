@@ -1,8 +1,8 @@
 //! Data lanes between the shards of this node and its peers. Each side connects its own lanes.
 //!
-//! Some nodes cannot connect to a peer: the peer's name resolves only on its side, or a firewall allows connections one way. If a
-//! lane stays without a connection while the peer is up, this node asks the peer to make it. If the peer cannot either, an alarm
-//! reports that messages wait.
+//! Some nodes cannot connect to a peer: the peer's name resolves only on its side, or a firewall allows only one direction.
+//! If a lane stays disconnected while the peer is up, this node asks the peer to open the connection. If the peer cannot
+//! connect either, an alarm reports that messages are waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,59 +14,61 @@ use mqtt::Now;
 use net::wire::Wire;
 
 use super::Control;
-use super::effects::NodeFx;
+use super::effects::ClusterEffects;
 use super::message::ControlMessage;
 use super::peers::LaneState;
 use super::wire_ids::CAST_CONNECT_LANE;
-use crate::shard::message::{LaneIn, LaneOut, PeerChange, ShardMessage, to_all};
+use crate::shard::message::{LaneIn, LaneOut, PeerChange, ShardMessage, send_to_all_shards};
 
-/// Pause before a lane that has lost its connection is connected again.
+/// Delay before a data lane reconnects after it has lost its connection.
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
-/// Pause after a failed attempt.
+/// Delay before the next connection attempt after a failed one.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// Milliseconds without a connection after which the peer is asked to connect, and between two such requests.
+/// Milliseconds that a data lane is disconnected before the peer is asked to connect; also the interval of such requests.
 const ASK_AFTER_MS: u64 = 1_000;
-/// Milliseconds without a connection after which the alarm is activated.
+/// Milliseconds that a data lane is disconnected before the alarm is activated.
 const ALARM_AFTER_MS: u64 = 8_000;
-/// Name of the alarm.
+/// Name of the alarm about a disconnected data lane.
 const ALARM: &str = "data_lane_down";
-/// Name of the alarm about a peer that messages reach late, and the milliseconds of delay at which it begins. It ends at half of
-/// them.
+/// Name of the alarm about delayed delivery to a peer. The alarm is activated at a lag of `LAG_MS` milliseconds and
+/// deactivated below half of that.
 const LAG_ALARM: &str = "data_lane_lag";
 const LAG_MS: u64 = 5_000;
-/// Most lanes of one peer for which this node makes a connection at a time.
+/// Maximum number of concurrent connection attempts that this node makes on behalf of one peer's data lanes.
 const PEER_LANES_MAX: usize = 256;
 
-impl NodeFx {
-    /// A peer is up: connects the data lane of each shard to it.
-    pub(super) fn peer_up(&mut self, node: NodeId, name: &NodeName) {
+impl ClusterEffects {
+    /// Handles a peer that has come up: connects the data lane of each shard to it.
+    pub(super) fn handle_peer_up(&mut self, node: NodeId, name: &NodeName) {
         let (now, shards) = (self.clock.now(), self.shards.len());
         let peer = self.peer(node);
         peer.is_up = true;
         peer.name = Some(name.clone());
         peer.lanes = vec![LaneState::missing(now); shards];
         let destination = peer.destination;
-        self.peers.note_up();
+        self.peers.update_has_peers_flag();
         let key = super::node_key(&name.to_string());
-        self.interest.change(Change::NodeKey { destination, key });
+        self.interest.queue_change(Change::NodeKey { destination, key });
         self.holders.set_node_key(destination, key);
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Named(destination, name.to_string())));
+        send_to_all_shards(&self.shards, || {
+            ShardMessage::Peer(PeerChange::Named(destination, name.to_string()))
+        });
         for shard in 0..shards {
             self.dial_lane(node, name.clone(), shard, Duration::ZERO);
         }
     }
 
-    pub(super) fn peer_down(&mut self, node: NodeId) {
+    pub(super) fn handle_peer_down(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node) {
             peer.is_up = false;
         }
-        self.peers.note_up();
+        self.peers.update_has_peers_flag();
     }
 
-    /// Asks a silent peer on all data lanes whether it is alive.
-    pub(super) fn ask_alive(&mut self, node: NodeId) {
+    /// Sends a liveness probe to a silent peer on all data lanes.
+    pub(super) fn probe_liveness(&mut self, node: NodeId) {
         let peer = self.peer(node).destination;
-        to_all(&self.shards, || ShardMessage::AskAlive { peer });
+        send_to_all_shards(&self.shards, || ShardMessage::AskAlive { peer });
     }
 
     /// Connects the data lane of a shard to a peer, after a pause. The outcome comes as [`ControlMessage::LaneOut`].
@@ -78,8 +80,8 @@ impl NodeFx {
         });
     }
 
-    /// Hands a new connection to the shard whose lane it is, or tries again after a failure (`None`).
-    pub(super) fn lane_out(
+    /// Passes a new outgoing connection to the shard that owns the data lane, or retries if `made` is `None`.
+    pub(super) fn handle_outgoing_lane(
         &mut self,
         node: NodeId,
         shard: usize,
@@ -94,7 +96,7 @@ impl NodeFx {
                 *lane = LaneState::Connected;
                 self.shards[shard].sender.send(ShardMessage::LaneOut { peer: destination, made });
             }
-            // The peer may have made the connection meanwhile.
+            // Retry, unless the peer has connected the lane in the meantime.
             (None, Some(name)) if is_running && peer.is_up && *lane != LaneState::Connected => {
                 self.dial_lane(node, name, shard, RETRY_AFTER);
             }
@@ -103,7 +105,7 @@ impl NodeFx {
     }
 
     /// Hands the connection of a peer's data lane to a shard.
-    pub(super) fn lane_in(&mut self, peer: &Peer, lane: u16, wire: Wire, rest: Vec<u8>) {
+    pub(super) fn handle_incoming_lane(&mut self, peer: &Peer, lane: u16, wire: Wire, rest: Vec<u8>) {
         let destination = self.peer(peer.id).destination;
         let shard = usize::from(lane) % self.shards.len();
         let lane_in =
@@ -111,7 +113,7 @@ impl NodeFx {
         self.shards[shard].sender.send(ShardMessage::LaneIn(Box::new(lane_in)));
     }
 
-    /// Connects a data lane of a peer that cannot connect to this node. The body of its cast is the number of the lane.
+    /// Opens the connection for a data lane of a peer that cannot connect to this node. `body` contains the lane number.
     pub(super) fn connect_peer_lane(&mut self, node: NodeId, body: &[u8]) {
         let (Ok(lane), Some(peer)) = (body.try_into().map(u16::from_be_bytes), self.peers.get_mut(node))
         else {
@@ -130,16 +132,16 @@ impl NodeFx {
     }
 
     /// Returns the peers that are up and have had a data lane without a connection for at least `for_ms`.
-    fn unreached(&self, now: Now, for_ms: u64) -> BTreeSet<NodeName> {
+    fn peers_with_missing_lanes(&self, now: Now, for_ms: u64) -> BTreeSet<NodeName> {
         let is_missing = |lane: &LaneState| matches!(lane, LaneState::Missing { since, .. } if now.since(*since) >= for_ms);
-        let peers = self.peers.up().filter(|peer| peer.lanes.iter().any(is_missing));
+        let peers = self.peers.running().filter(|peer| peer.lanes.iter().any(is_missing));
         peers.filter_map(|peer| peer.name.clone()).collect()
     }
 }
 
 impl Control {
-    /// A data lane of this node has lost its connection: makes another one.
-    pub(super) fn lane_lost(&mut self, shard: usize, destination: Destination) {
+    /// Reconnects a data lane of this node that has lost its connection.
+    pub(super) fn reconnect_lane(&mut self, shard: usize, destination: Destination) {
         let Some(id) = self.fx.peers.node_at(destination) else { return };
         let now = self.fx.clock.now();
         if let Some(lane) = self.fx.peers.get_mut(id).and_then(|peer| peer.lanes.get_mut(shard)) {
@@ -152,8 +154,13 @@ impl Control {
         }
     }
 
-    /// An attempt to connect a data lane of a peer has ended.
-    pub(super) fn peer_lane_dialled(&mut self, node: NodeId, lane: u16, made: Option<Box<ControlMessage>>) {
+    /// Handles the result of an attempt to open a data lane connection on behalf of a peer.
+    pub(super) fn handle_peer_lane_dialled(
+        &mut self,
+        node: NodeId,
+        lane: u16,
+        made: Option<Box<ControlMessage>>,
+    ) {
         if let Some(peer) = self.fx.peers.get_mut(node) {
             peer.connecting_back.remove(&lane);
         }
@@ -162,21 +169,22 @@ impl Control {
         }
     }
 
-    /// Asks peers to make the connections that this node cannot make, and updates the alarm. To be called several times a second.
+    /// Asks peers to open the data lanes that this node cannot open, and updates the alarm. Call it several times a second.
     pub(super) fn supervise_lanes(&mut self) {
         let now = self.fx.clock.now();
-        for (node, peer) in self.fx.peers.up_mut() {
+        for (node, peer) in self.fx.peers.running_mut() {
             for (shard, lane) in peer.lanes.iter_mut().enumerate() {
                 if let LaneState::Missing { asked_at, .. } = lane
                     && now.since(*asked_at) >= ASK_AFTER_MS
                 {
                     *asked_at = now;
-                    // This fails if the peer is down, or if its link is full. In the latter case it is asked again.
+                    // Sending fails if the peer is down or its link is full. If the link is full, the request is repeated
+                    // later.
                     let _ = self.node.cast(*node, CAST_CONNECT_LANE, &(shard as u16).to_be_bytes());
                 }
             }
         }
-        let unreached = self.fx.unreached(now, ALARM_AFTER_MS);
+        let unreached = self.fx.peers_with_missing_lanes(now, ALARM_AFTER_MS);
         let Some(first) = unreached.first() else {
             self.alarms.deactivate(ALARM);
             return;
@@ -188,10 +196,14 @@ impl Control {
         self.alarms.activate(ALARM, serde_json::json!({ "nodes": names }), message);
     }
 
-    /// Updates the alarm about running members that messages reach late.
-    pub(super) fn report_lags(&mut self, lags: &[(Destination, u64)]) {
-        let up: BTreeMap<Destination, &NodeName> =
-            self.fx.peers.up().filter_map(|peer| Some((peer.destination, peer.name.as_ref()?))).collect();
+    /// Updates the alarm about running members whose data lanes lag.
+    pub(super) fn update_lag_alarm(&mut self, lags: &[(Destination, u64)]) {
+        let up: BTreeMap<Destination, &NodeName> = self
+            .fx
+            .peers
+            .running()
+            .filter_map(|peer| Some((peer.destination, peer.name.as_ref()?)))
+            .collect();
         let lags = lags.iter().filter_map(|(destination, ms)| Some((*ms, *up.get(destination)?)));
         let Some((ms, name)) = lags.max().filter(|(ms, _)| *ms >= LAG_MS / 2) else {
             self.alarms.deactivate(LAG_ALARM);
@@ -208,7 +220,11 @@ impl Control {
     }
 
     /// Returns the running members to which a data lane of this node is missing, for `cluster doctor`.
-    pub(super) fn unreached(&self) -> Vec<String> {
-        self.fx.unreached(self.fx.clock.now(), 2 * ASK_AFTER_MS).iter().map(NodeName::to_string).collect()
+    pub(super) fn members_with_missing_lanes(&self) -> Vec<String> {
+        self.fx
+            .peers_with_missing_lanes(self.fx.clock.now(), 2 * ASK_AFTER_MS)
+            .iter()
+            .map(NodeName::to_string)
+            .collect()
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{Handshake, Local, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity};
 use cluster::{Cause, DialId, NodeId, NodeName};
 use net::wire::Wire;
 use parking_lot::RwLock;
@@ -19,27 +19,31 @@ use crate::shard::message::LaneOut;
 /// Time limit for the lookup of a host name, and for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Connects to other nodes as this node.
+/// Opens connections to other nodes, using the identity of this node.
 #[derive(Clone)]
 pub struct Dialer {
     pub bus: BusSettings,
     /// This node as it presents itself in handshakes; `None` before it has an identity.
-    pub local: Arc<RwLock<Option<Local>>>,
+    pub local: Arc<RwLock<Option<HandshakeIdentity>>>,
     pub clock: Arc<Clock>,
 }
 
 impl Dialer {
-    /// Returns this node as it presents itself now.
+    /// Returns the identity that this node currently presents in handshakes.
     ///
     /// # Errors
     /// [`Cause::Closed`] before this node has an identity.
-    pub(super) fn local(&self) -> Result<Local, Cause> {
+    pub(super) fn local_identity(&self) -> Result<HandshakeIdentity, Cause> {
         self.local.read().clone().ok_or(Cause::Closed)
     }
 
     /// Connects to the node of that name.
-    pub(super) async fn dial(&self, name: NodeName, purpose: Purpose) -> Result<PeerConnection, Cause> {
-        dial(&self.bus, self.local()?, name, purpose, &self.clock).await
+    pub(super) async fn dial(
+        &self,
+        name: NodeName,
+        purpose: ConnectionPurpose,
+    ) -> Result<PeerConnection, Cause> {
+        dial(&self.bus, self.local_identity()?, name, purpose, &self.clock).await
     }
 
     /// Connects to a node at an address that is known already.
@@ -47,20 +51,20 @@ impl Dialer {
         &self,
         address: SocketAddr,
         name: NodeName,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
     ) -> Result<PeerConnection, Cause> {
-        let local = self.local()?;
+        let local = self.local_identity()?;
         let tcp = connect(address).await?;
-        greet(&self.bus, local, name, tcp, purpose, &self.clock).await
+        handshake_outgoing(&self.bus, local, name, tcp, purpose, &self.clock).await
     }
 
-    /// Makes a link of the cluster machine. Returns its outcome for the control thread.
+    /// Opens a control link for the cluster state machine. Returns the result as a message for the control thread.
     pub(super) async fn dial_link(self, dial_id: DialId, name: NodeName) -> ControlMessage {
-        // The identity is read now: when the machine asked for the connection, it may have been about to change.
-        let local = self.local();
+        // Read the identity only now, because it may have changed since the cluster state machine requested the connection.
+        let local = self.local_identity();
         let own = local.as_ref().map(|local| local.id).unwrap_or_default();
         let dialled = match local {
-            Ok(local) => dial(&self.bus, local, name, Purpose::Control, &self.clock).await,
+            Ok(local) => dial(&self.bus, local, name, ConnectionPurpose::Control, &self.clock).await,
             Err(cause) => Err(cause),
         };
         match dialled {
@@ -77,7 +81,7 @@ impl Dialer {
 
     /// Connects the data lane of a shard to a peer. Returns the outcome for the control thread.
     pub(super) async fn dial_lane(self, node: NodeId, name: NodeName, shard: usize) -> ControlMessage {
-        let dialled = self.dial(name, Purpose::Data(shard as u16)).await;
+        let dialled = self.dial(name, ConnectionPurpose::Data(shard as u16)).await;
         let made = dialled.ok().filter(|connection| connection.peer.id == node);
         let made = made.map(|PeerConnection { peer, wire, rest }| {
             Box::new(LaneOut { incarnation: peer.incarnation, wire, rest })
@@ -88,9 +92,9 @@ impl Dialer {
     /// Makes the connection for a data lane of a peer that cannot connect to this node. `None` if this node cannot connect
     /// either.
     pub(super) async fn dial_peer_lane(self, name: NodeName, lane: u16) -> Option<ControlMessage> {
-        let local = self.local().ok()?;
+        let local = self.local_identity().ok()?;
         let own = local.id;
-        let dialled = dial(&self.bus, local, name, Purpose::Reverse(lane), &self.clock).await;
+        let dialled = dial(&self.bus, local, name, ConnectionPurpose::Reverse(lane), &self.clock).await;
         let PeerConnection { peer, wire, rest } = dialled.ok()?;
         Some(ControlMessage::LaneIn { own, peer: Box::new(peer), lane, wire: Box::new(wire), rest })
     }
@@ -99,14 +103,14 @@ impl Dialer {
 /// Connects to the node of that name, and presents `local` as the caller.
 pub(super) async fn dial(
     settings: &BusSettings,
-    local: Local,
+    local: HandshakeIdentity,
     name: NodeName,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
     let mut tcp = Err(Cause::TimedOut);
     for ip in resolve(name.host(), settings.ipv6).await? {
-        tcp = match port(settings, ip, &name).await {
+        tcp = match lookup_peer_port(settings, ip, &name).await {
             Ok(port) => connect(SocketAddr::new(ip, port)).await,
             Err(cause) => Err(cause),
         };
@@ -114,19 +118,19 @@ pub(super) async fn dial(
             break;
         }
     }
-    greet(settings, local, name, tcp?, purpose, clock).await
+    handshake_outgoing(settings, local, name, tcp?, purpose, clock).await
 }
 
-/// Runs the TLS handshake, if there is TLS, and the handshake of the nodes.
-async fn greet(
+/// Runs the TLS handshake, if TLS is enabled, and then the cluster handshake.
+async fn handshake_outgoing(
     settings: &BusSettings,
-    local: Local,
+    local: HandshakeIdentity,
     name: NodeName,
     tcp: mio::net::TcpStream,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
-    let wire = encrypt(settings, tcp, &name)?;
+    let wire = wrap_in_tls_if_enabled(settings, tcp, &name)?;
     let mut out = Vec::new();
     let handshake =
         Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
@@ -134,7 +138,7 @@ async fn greet(
 }
 
 /// Returns the port on which a node listens for peers.
-async fn port(settings: &BusSettings, host: IpAddr, name: &NodeName) -> Result<u16, Cause> {
+async fn lookup_peer_port(settings: &BusSettings, host: IpAddr, name: &NodeName) -> Result<u16, Cause> {
     let Some(epmd) = settings.epmd else { return Ok(cluster::port_of(name.short())) };
     match discovery::epmd::lookup(host, epmd, name.short()).await {
         Ok(Some(port)) => Ok(port),
@@ -164,12 +168,16 @@ async fn connect(address: SocketAddr) -> Result<mio::net::TcpStream, Cause> {
     tcp.into_std().map(mio::net::TcpStream::from_std).map_err(|_| Cause::Closed)
 }
 
-fn encrypt(settings: &BusSettings, tcp: mio::net::TcpStream, name: &NodeName) -> Result<Wire, Cause> {
-    let config = settings.client().map_err(|error| {
+fn wrap_in_tls_if_enabled(
+    settings: &BusSettings,
+    tcp: mio::net::TcpStream,
+    name: &NodeName,
+) -> Result<Wire, Cause> {
+    let config = settings.tls_client_config().map_err(|error| {
         tracing::error!(%error, "TLS between nodes cannot be used");
         Cause::BadCertificate
     })?;
     let Some(config) = config else { return Ok(Wire::plain(tcp)) };
     let server = ServerName::try_from(name.host().to_owned()).map_err(|_| Cause::BadCertificate)?;
-    Wire::link_to(tcp, config, server).map_err(|_| Cause::BadCertificate)
+    Wire::connect_link_tls(tcp, config, server).map_err(|_| Cause::BadCertificate)
 }

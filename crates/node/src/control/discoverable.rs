@@ -1,17 +1,17 @@
-//! This node as discovery uses it.
+//! The interface of this node that cluster discovery uses.
 
 use cluster::{Cause, Command, NodeName, Outcome, Rank};
 
 use super::dial::Dialer;
 use super::message::{ControlCommand, ControlHandle};
 
-/// Lets discovery ask the control thread and other nodes.
-pub struct Discoverable {
+/// Adapter through which discovery queries the control thread and other nodes.
+pub struct DiscoveryAdapter {
     pub control: ControlHandle,
     pub dialer: Dialer,
 }
 
-impl discovery::Node for Discoverable {
+impl discovery::Node for DiscoveryAdapter {
     async fn state(&self) -> Option<discovery::NodeState> {
         self.control.ask(ControlCommand::DiscoveryState).await.ok()
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use broker::holders::Holders;
-use broker::registry::Absence;
+use broker::registry::AbsenceReason;
 use broker::routes::{Change, Destination, GroupCount, Interest};
-use cluster::bus::handshake::Local;
+use cluster::bus::handshake::HandshakeIdentity;
 use cluster::{
     Cause, CommandId, DialId, DownReason, Effects, Event, Identity, Incarnation, IncomingRequest, LinkId,
-    MapId, NodeId, NodeName, Outcome, Records, RequestId, Standing, TableId, VisitEntries, Wipe,
+    MapId, NodeId, NodeName, Outcome, RankFactors, Records, RequestId, TableId, VisitEntries, WipeReason,
 };
 use net::wire::Wire;
 use parking_lot::RwLock;
@@ -32,15 +32,17 @@ use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
     CAN_REPLICATE, CAN_TAKE_OFFERS, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS,
-    REQUEST_API, REQUEST_STANCE, REQUEST_SYNC, ROUTES,
+    REQUEST_API, REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
 };
-use crate::events::{NodeEvent, Watchers};
-use crate::shard::Shared;
+use crate::events::{NodeEvent, NodeEventWatchers};
+use crate::shard::SharedNodeState;
 use crate::shard::message as shard_message;
-use crate::shard::message::{PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
+use crate::shard::message::{
+    PeerChange, Reply, ShardHandle, ShardMessage, home_shard_index, send_to_all_shards,
+};
 
-/// The driver's side of the cluster machine.
-pub struct NodeFx {
+/// The state and I/O resources with which the control thread executes the effects of the cluster state machine.
+pub struct ClusterEffects {
     pub(super) shards: Vec<ShardHandle>,
     pub(super) clock: Arc<Clock>,
     /// The inbox of the control thread, for tasks that it starts.
@@ -55,39 +57,39 @@ pub struct NodeFx {
     pub(super) exclusive: ExclusiveFilters,
     pub(super) sys_filters: SysFilters,
     pub(super) handoffs: HandoffQueue,
-    memory: Arc<crate::pressure::Gauge>,
+    memory: Arc<crate::pressure::MemoryGauge>,
     pub(super) syncs: PendingSyncs,
     /// Callers on this node that wait for the outcome of a command.
     pub(super) commands: HashMap<CommandId, Reply<Outcome>>,
     /// Callers on this node that wait for the answer of another node.
     pub(super) requests: HashMap<RequestId, Reply<Result<Vec<u8>, Cause>>>,
-    pub(super) deferred: Deferred,
-    /// True while no client may connect, because this node has to join its cluster, or does not know its users and bans yet.
+    pub(super) deferred: DeferredEffects,
+    /// True while clients are refused because this node must join its cluster or has not received its users and bans yet.
     pub(super) is_closed: Arc<AtomicBool>,
-    pub(super) watchers: Watchers,
+    pub(super) watchers: NodeEventWatchers,
 }
 
-/// Effects that the control loop handles at the end of its turn.
+/// Effects that the control loop handles at the end of the current iteration.
 #[derive(Default)]
-pub(super) struct Deferred {
+pub(super) struct DeferredEffects {
     pub(super) events: Vec<Event>,
-    pub(super) wipe: Option<Wipe>,
-    /// Encoded moves for all peers.
+    pub(super) wipe: Option<WipeReason>,
+    /// Encoded notices for all peers that clients of a silent node have connected to this node.
     pub(super) moves: Vec<u8>,
-    pub(super) stance_requests: Vec<IncomingRequest>,
+    pub(super) handoff_status_requests: Vec<IncomingRequest>,
     pub(super) api_requests: Vec<(IncomingRequest, Vec<u8>)>,
 }
 
-impl NodeFx {
+impl ClusterEffects {
     pub(super) fn new(
         bus: BusSettings,
         shards: Vec<ShardHandle>,
         interest: DoubleBuffer<Interest, Change>,
-        shared: &Shared,
+        shared: &SharedNodeState,
         data: NodeData,
-    ) -> NodeFx {
+    ) -> ClusterEffects {
         let clock = shared.clock.clone();
-        NodeFx {
+        ClusterEffects {
             shards,
             control: shared.control.sender.clone(),
             dialer: Dialer { bus, local: Arc::new(RwLock::new(None)), clock: clock.clone() },
@@ -105,7 +107,7 @@ impl NodeFx {
             syncs: PendingSyncs::default(),
             commands: HashMap::new(),
             requests: HashMap::new(),
-            deferred: Deferred::default(),
+            deferred: DeferredEffects::default(),
             is_closed: shared.is_closed.clone(),
             watchers: shared.watchers.clone(),
         }
@@ -114,19 +116,19 @@ impl NodeFx {
     /// Sets the identity of this node in handshakes and stamps.
     pub(super) fn set_identity(&mut self, identity: &Identity) {
         self.clock.set_node(identity.id);
-        *self.dialer.local.write() = Some(Local {
+        *self.dialer.local.write() = Some(HandshakeIdentity {
             id: identity.id,
             name: identity.name.clone(),
             incarnation: identity.incarnation,
             cluster: identity.cluster,
             cookies: self.dialer.bus.cookies.clone(),
             capabilities: CAN_REPLICATE | CAN_TAKE_OFFERS,
-            standing: Standing { is_blank: true, ..Standing::default() },
+            standing: RankFactors { is_blank: true, ..RankFactors::default() },
         });
     }
 
-    /// Sets the standing of this node's cluster in handshakes.
-    pub(super) fn set_standing(&self, standing: Standing) {
+    /// Sets the information about this node's cluster (`Standing`) that the node presents in handshakes.
+    pub(super) fn set_standing(&self, standing: RankFactors) {
         if let Some(local) = self.dialer.local.write().as_mut() {
             local.standing = standing;
         }
@@ -142,10 +144,10 @@ impl NodeFx {
     }
 
     /// Tells the other shards about a route of one shard.
-    pub(super) fn share_route(&mut self, shard: usize, filter: Arc<str>, on: bool) {
+    pub(super) fn announce_shard_route(&mut self, shard: usize, filter: Arc<str>, on: bool) {
         if self.shards.len() > 1 {
             let destination = Destination::shard(shard as u16);
-            self.interest.change(if on {
+            self.interest.queue_change(if on {
                 Change::Add { destination, filter }
             } else {
                 Change::Remove { destination, filter }
@@ -153,10 +155,10 @@ impl NodeFx {
         }
     }
 
-    /// Tells the other shards about the members that a group has in one shard.
-    pub(super) fn share_members(&mut self, shard: usize, key: Arc<str>, count: GroupCount) {
+    /// Tells the other shards how many members a shared subscription group has in one shard.
+    pub(super) fn announce_group_members(&mut self, shard: usize, key: Arc<str>, count: GroupCount) {
         if self.shards.len() > 1 {
-            self.interest.change(Change::Members {
+            self.interest.queue_change(Change::Members {
                 destination: Destination::shard(shard as u16),
                 key,
                 count,
@@ -164,9 +166,9 @@ impl NodeFx {
         }
     }
 
-    /// True if a shard in a long turn delays an answer. The end of that turn does not wake this thread.
-    pub(super) fn is_behind(&mut self) -> bool {
-        self.interest.is_behind() || self.syncs.has_unseen()
+    /// True if an answer waits for a busy shard to see the latest routes. The shard does not wake this thread when it has.
+    pub(super) fn is_waiting_for_shards(&mut self) -> bool {
+        self.interest.is_waiting_for_shards() || self.syncs.is_waiting_for_shards()
     }
 
     /// Returns a peer; see [`Peers::entry`].
@@ -175,7 +177,7 @@ impl NodeFx {
     }
 }
 
-impl Effects for NodeFx {
+impl Effects for ClusterEffects {
     fn dial(&mut self, dial: DialId, name: &NodeName) {
         let (dialling, control) = (self.dialer.clone().dial_link(dial, name.clone()), self.control.clone());
         tokio::task::spawn_local(async move { control.send(dialling.await) });
@@ -190,10 +192,10 @@ impl Effects for NodeFx {
     }
 
     fn persist(&mut self, state: &[u8]) {
-        self.data.persist(state);
+        self.data.persist_cluster_state(state);
     }
 
-    fn wipe(&mut self, why: &Wipe) {
+    fn wipe(&mut self, why: &WipeReason) {
         self.deferred.wipe = Some(why.clone());
     }
 
@@ -205,29 +207,29 @@ impl Effects for NodeFx {
         if table == HOLDERS {
             return self.holders.visit(after, visit);
         }
-        self.own.visit(table, after, visit);
+        self.own.visit_table(table, after, visit);
     }
 
     fn table_changed(&mut self, node: NodeId, table: TableId, key: &[u8], value: Option<&[u8]>) {
         if table == HOLDERS {
             let destination = self.peer(node).destination;
-            return self.holders.peer_entry(destination, key, value, self.clock.now());
+            return self.holders.update_peer_entry(destination, key, value, self.clock.now());
         }
         let Ok(key) = std::str::from_utf8(key) else { return };
         let peer = self.peer(node);
         let destination = peer.destination;
-        let (key, was_there) = peer.tables.set(table, key, value.is_some());
-        if has_filters(table) {
-            self.sys_filters.add(&key, i64::from(value.is_some()) - i64::from(was_there));
+        let (key, was_there) = peer.tables.set_key_present(table, key, value.is_some());
+        if has_topic_filter_keys(table) {
+            self.sys_filters.adjust_count(&key, i64::from(value.is_some()) - i64::from(was_there));
         }
-        self.share_peer_entry(destination, table, key, value);
+        self.forward_peer_entry(destination, table, key, value);
     }
 
     fn table_reset(&mut self, node: NodeId, table: TableId) {
         let peer = self.peer(node);
         let destination = peer.destination;
         if table == HOLDERS {
-            return self.holders.peer_reset(destination);
+            return self.holders.begin_peer_snapshot(destination);
         }
         peer.tables.begin_snapshot(table);
     }
@@ -236,13 +238,13 @@ impl Effects for NodeFx {
         let peer = self.peer(node);
         let destination = peer.destination;
         if table == HOLDERS {
-            return self.holders.peer_complete(destination);
+            return self.holders.finish_peer_snapshot(destination);
         }
         for key in peer.tables.end_snapshot(table) {
-            if has_filters(table) {
-                self.sys_filters.add(&key, -1);
+            if has_topic_filter_keys(table) {
+                self.sys_filters.adjust_count(&key, -1);
             }
-            self.share_peer_entry(destination, table, key, None);
+            self.forward_peer_entry(destination, table, key, None);
         }
     }
 
@@ -254,39 +256,44 @@ impl Effects for NodeFx {
             self.watchers.notify(NodeEvent::PeerFailed { name: name.as_str(), clients: &clients });
         }
         let destination = self.peer(node).destination;
-        let absence = if how == DownReason::Silent { Absence::OutOfReach } else { Absence::Ended };
-        self.interest.change(match absence {
-            Absence::OutOfReach => Change::OutOfReach { destination },
-            Absence::Ended => Change::Mask { destination },
+        let absence =
+            if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
+        self.interest.queue_change(match absence {
+            AbsenceReason::OutOfReach => Change::OutOfReach { destination },
+            AbsenceReason::Ended => Change::Mask { destination },
         });
-        if absence == Absence::OutOfReach {
-            self.count_holders(node);
+        if absence == AbsenceReason::OutOfReach {
+            self.count_route_holders(node);
         }
-        self.exclusive.claims.mask(destination);
-        self.handoffs.forget(node);
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Masked(destination, absence)));
+        self.exclusive.claims.mark_unreachable(destination);
+        self.handoffs.remove_peer(node);
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Masked(destination, absence)));
     }
 
     fn node_ended(&mut self, node: NodeId) {
         let destination = self.peer(node).destination;
-        self.interest.change(Change::Mask { destination });
+        self.interest.queue_change(Change::Mask { destination });
         self.holders.end_absence(destination);
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Masked(destination, Absence::Ended)));
+        send_to_all_shards(&self.shards, || {
+            ShardMessage::Peer(PeerChange::Masked(destination, AbsenceReason::Ended))
+        });
     }
 
     fn casts_lost(&mut self, node: NodeId) {
-        self.handoffs.restart(node);
+        self.handoffs.restart_transfers(node);
         let destination = self.peer(node).destination;
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Interrupted(destination)));
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Interrupted(destination)));
     }
 
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation) {
         let destination = self.peer(node).destination;
-        self.interest.change(Change::Unmask { destination });
+        self.interest.queue_change(Change::Unmask { destination });
         self.holders.end_absence(destination);
         let ExclusiveFilters { claims, effects, .. } = &mut self.exclusive;
-        claims.unmask(destination, effects);
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Unmasked(destination, incarnation)));
+        claims.mark_reachable(destination, effects);
+        send_to_all_shards(&self.shards, || {
+            ShardMessage::Peer(PeerChange::Unmasked(destination, incarnation))
+        });
     }
 
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {
@@ -298,15 +305,15 @@ impl Effects for NodeFx {
             return self.connect_peer_lane(from, body);
         }
         if kind == CAST_MOVES {
-            return self.holders.peer_moves(body);
+            return self.holders.apply_peer_moves(body);
         }
         if kind == super::wire_ids::CAST_HANDOFF_PIECE {
-            self.memory.note_arrival();
+            self.memory.record_session_arrival();
         }
         if let Some(bytes) = self.handoffs.receive(from, kind, body)
             && let Some(client) = broker::handoff_client_id(&bytes)
         {
-            let shard = home(client, self.shards.len());
+            let shard = home_shard_index(client, self.shards.len());
             let from = self.peer(from).destination;
             self.shards[shard].sender.send(ShardMessage::Handoff { from, bytes });
         }
@@ -314,10 +321,10 @@ impl Effects for NodeFx {
 
     fn request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]) {
         match kind {
-            REQUEST_SYNC => self.syncs.receive(asked, body),
-            REQUEST_STANCE => self.deferred.stance_requests.push(asked),
+            REQUEST_SYNC => self.syncs.queue_peer_request(asked, body),
+            REQUEST_HANDOFF_STATUS => self.deferred.handoff_status_requests.push(asked),
             REQUEST_API => self.deferred.api_requests.push((asked, body.to_vec())),
-            // A request of a later version. The sender reaches its time limit, and treats that as an answer.
+            // Ignore unknown requests from a newer version. The sender times out and treats the timeout as the answer.
             _ => {}
         }
     }
@@ -326,13 +333,13 @@ impl Effects for NodeFx {
         if !self.syncs.receive_answer(request, answer)
             && let Some(reply) = self.requests.remove(&request)
         {
-            shard_message::answer(reply, answer.map(<[u8]>::to_vec));
+            shard_message::send_reply(reply, answer.map(<[u8]>::to_vec));
         }
     }
 
     fn reply(&mut self, command: CommandId, outcome: Outcome) {
         if let Some(reply) = self.commands.remove(&command) {
-            shard_message::answer(reply, outcome);
+            shard_message::send_reply(reply, outcome);
         }
     }
 
@@ -341,7 +348,7 @@ impl Effects for NodeFx {
     }
 }
 
-/// True if the keys of a table are filters that messages are matched against.
-fn has_filters(table: TableId) -> bool {
+/// True if the keys of a table are topic filters that messages are matched against.
+fn has_topic_filter_keys(table: TableId) -> bool {
     table == ROUTES || table == GROUPS
 }

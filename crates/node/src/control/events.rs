@@ -8,16 +8,17 @@ use super::Control;
 use super::member_alarms::down_reason;
 use crate::events::NodeEvent;
 
-/// Alarm while members are silent although nothing indicates that they have stopped.
+/// Name of the alarm that is active while members are silent although nothing indicates that they have stopped.
 const PARTITION: &str = "partition";
 
-/// Alarm while the clocks of running members and of this node are far apart.
+/// Name of the alarm that is active while the clock of a running member differs greatly from this node's clock.
 const CLOCKS: &str = "clock_skew";
 
 impl Control {
-    /// Updates the alarm about clocks. To be called regularly.
-    pub(super) fn compare_clocks(&mut self) {
-        let Some((name, ahead)) = self.node.clocks_apart().max_by_key(|(_, ahead)| ahead.unsigned_abs())
+    /// Updates the clock skew alarm. Call this regularly.
+    pub(super) fn update_clock_skew_alarm(&mut self) {
+        let Some((name, ahead)) =
+            self.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
         else {
             self.alarms.deactivate(CLOCKS);
             return;
@@ -34,10 +35,10 @@ impl Control {
     }
 
     pub(super) fn handle_event(&mut self, event: Event) {
-        log(&event);
+        log_cluster_event(&event);
         let now = self.fx.clock.cluster_now();
-        self.recent_events.note(&event, &self.node.identity().name, now.unix);
-        self.member_alarms.note(&event, now.at, &mut self.alarms);
+        self.recent_events.record_event(&event, &self.node.identity().name, now.unix);
+        self.member_alarms.handle_event(&event, now.at, &mut self.alarms);
         if let Event::Up { .. }
         | Event::Down { .. }
         | Event::Joined { .. }
@@ -48,10 +49,10 @@ impl Control {
             self.fx.watchers.notify(NodeEvent::MembersChanged);
         }
         match event {
-            Event::Up { id, name, .. } => self.fx.peer_up(id, &name),
-            Event::Down { id, .. } => self.fx.peer_down(id),
+            Event::Up { id, name, .. } => self.fx.handle_peer_up(id, &name),
+            Event::Down { id, .. } => self.fx.handle_peer_down(id),
             Event::Left { id, .. } => self.fx.forget_node(id),
-            Event::Quiet(id) => self.fx.ask_alive(id),
+            Event::Quiet(id) => self.fx.probe_liveness(id),
             Event::Identity => {
                 let identity = self.node.identity();
                 self.fx.set_identity(&identity);
@@ -70,10 +71,10 @@ impl Control {
 }
 
 /// Logs an event, unless an alarm or a later event reports it.
-fn log(event: &Event) {
+fn log_cluster_event(event: &Event) {
     match event {
         Event::Up { name, .. } => tracing::warn!(target: NOTICE, node = %name, "a member is up"),
-        // The line about the leave or the removal follows.
+        // Log nothing here: the following `Event::Left` logs the leave or the removal.
         Event::Down { how: DownReason::Left, .. } => {}
         Event::Down { name, how: DownReason::Stopped, .. } => {
             tracing::warn!(target: NOTICE, node = %name, "a member was stopped");

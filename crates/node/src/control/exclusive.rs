@@ -1,11 +1,11 @@
-//! Exclusive filters, which one client of the cluster has for itself. [`broker::exclusive`] decides about them in the control
-//! thread, once for the whole node. This file carries out its effects, and asks the peers for the state that a decision
-//! needs.
+//! Exclusive subscriptions: filters that only one client in the cluster may hold. The state machine in [`broker::exclusive`]
+//! grants them for the whole node, on the control thread. This file executes its effects, and fetches from the peers the
+//! state that a decision needs.
 
 use std::sync::Arc;
 
 use broker::Ticket;
-use broker::exclusive::{Asker, Effect, Exclusive, RoundId};
+use broker::exclusive::{ClaimRequester, Effect, ExclusiveClaims, RoundId};
 use cluster::NodeId;
 
 use super::Control;
@@ -16,27 +16,27 @@ use crate::shard::message::ShardMessage;
 /// The state machine of the exclusive filters, and its pending work.
 #[derive(Default)]
 pub(super) struct ExclusiveFilters {
-    pub claims: Exclusive,
+    pub claims: ExclusiveClaims,
     /// Effects that are queued but not yet executed.
     pub effects: Vec<Effect>,
-    /// Rounds that all peers have answered, or failed to answer.
+    /// Rounds of sync requests for which every peer has answered or failed.
     pub answered: Vec<AnsweredRound>,
 }
 
-/// A round of requests to all peers. It ends when this node holds the tables that the peers had when they answered.
+/// A round of sync requests to all peers. It ends when this node's copies of their tables have caught up with the answers.
 pub(super) struct AnsweredRound {
     pub round: RoundId,
     /// Sequence number of each peer's tables when it answered.
     pub sequences: Vec<(NodeId, u64)>,
     /// Peers that did not answer.
     pub silent: Vec<NodeId>,
-    /// Latest end of the round.
+    /// Time at which the round ends even if it is incomplete.
     pub deadline: u64,
 }
 
 impl Control {
-    /// Asks for exclusive filters for a client.
-    pub(super) fn ask_exclusive(
+    /// Requests exclusive filters on behalf of a client.
+    pub(super) fn request_exclusive_filters(
         &mut self,
         shard: usize,
         client: &Arc<str>,
@@ -45,31 +45,37 @@ impl Control {
     ) {
         let stamp = self.fx.clock.stamp();
         let ExclusiveFilters { claims, effects, .. } = &mut self.fx.exclusive;
-        claims.ask(Asker { shard: shard as u16, ticket }, client, filters, stamp, effects);
-        self.run_exclusive();
+        claims.request_filters(
+            ClaimRequester { shard: shard as u16, ticket },
+            client,
+            filters,
+            stamp,
+            effects,
+        );
+        self.execute_exclusive_effects();
     }
 
     /// Releases an exclusive filter of a client.
-    pub(super) fn release_exclusive(&mut self, shard: usize, filter: &str, ticket: Ticket) {
+    pub(super) fn release_exclusive_filter(&mut self, shard: usize, filter: &str, ticket: Ticket) {
         let ExclusiveFilters { claims, effects, .. } = &mut self.fx.exclusive;
-        claims.give_back(Asker { shard: shard as u16, ticket }, filter, effects);
-        self.run_exclusive();
+        claims.release_filter(ClaimRequester { shard: shard as u16, ticket }, filter, effects);
+        self.execute_exclusive_effects();
     }
 
     /// Releases all exclusive filters of this node.
-    pub(super) fn clear_exclusive(&mut self) {
+    pub(super) fn clear_exclusive_filters(&mut self) {
         let ExclusiveFilters { claims, effects, answered } = &mut self.fx.exclusive;
         claims.clear(effects);
         answered.clear();
-        self.run_exclusive();
+        self.execute_exclusive_effects();
     }
 
-    /// Executes the effects that messages of peers have caused, and ends the rounds that are complete or over time.
+    /// Executes the effects that messages of peers have caused, and ends the sync rounds that are complete or timed out.
     pub(super) fn finish_exclusive_rounds(&mut self, now: cluster::Now) {
-        self.run_exclusive();
+        self.execute_exclusive_effects();
         let node = &self.node;
         let is_running = |peer: &NodeId| node.is_running(*peer);
-        // The claims of a peer that is down do not count.
+        // A round need not wait for a peer that is down, because its claims on exclusive filters are ignored.
         let is_complete = |round: &AnsweredRound| {
             let is_held = |(peer, sequence): &(NodeId, u64)| {
                 node.held_sequence(*peer).is_some_and(|held| held >= *sequence)
@@ -82,24 +88,29 @@ impl Control {
         let ended: Vec<(RoundId, bool)> = ended.map(|round| (round.round, is_complete(&round))).collect();
         for (round, is_complete) in ended {
             let ExclusiveFilters { claims, effects, .. } = &mut self.fx.exclusive;
-            claims.known(round, is_complete, effects);
-            self.run_exclusive();
+            claims.finish_round(round, is_complete, effects);
+            self.execute_exclusive_effects();
         }
     }
 
-    fn run_exclusive(&mut self) {
+    fn execute_exclusive_effects(&mut self) {
         for effect in std::mem::take(&mut self.fx.exclusive.effects) {
             match effect {
                 Effect::Entry { filter, was, is } => {
-                    self.node.changed(EXCLUSIVE, filter.as_bytes(), was.as_deref(), is.as_deref());
+                    self.node.record_table_change(
+                        EXCLUSIVE,
+                        filter.as_bytes(),
+                        was.as_deref(),
+                        is.as_deref(),
+                    );
                 }
-                // Effects that this causes are executed at the end of the turn.
+                // Any effects that the sync causes are executed at the end of the loop iteration.
                 Effect::Round(round) => self.sync_peers(SyncWaiter::Exclusive(round)),
-                Effect::Answer { asker: Asker { shard, ticket }, granted } => {
+                Effect::Answer { asker: ClaimRequester { shard, ticket }, granted } => {
                     let message = ShardMessage::Exclusive { ticket, granted };
                     self.fx.shards[usize::from(shard)].sender.send(message);
                 }
-                Effect::End { asker: Asker { shard, ticket }, filter } => {
+                Effect::End { asker: ClaimRequester { shard, ticket }, filter } => {
                     let message = ShardMessage::ExclusiveEnded { ticket, filter };
                     self.fx.shards[usize::from(shard)].sender.send(message);
                 }

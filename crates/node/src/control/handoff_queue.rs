@@ -1,38 +1,38 @@
-//! Handoff messages between the home shards of a client id on two nodes, in their order. A session may be larger than the buffer
-//! of a link, and many may move at once: messages wait here until the link has capacity, and long ones are sent in pieces.
+//! Ordered queue of session handoff messages between two nodes. A session may be larger than the buffer of a link, and many
+//! sessions may move at once, so messages wait here until the link has capacity. Long messages are sent in pieces.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker::Parcel;
+use broker::ByteChain;
 use cluster::{Cause, Node, NodeId};
 
 use super::wire_ids::{CAST_HANDOFF, CAST_HANDOFF_PIECE};
 
-/// Bytes of a piece.
+/// Size in bytes of the pieces into which a long handoff message is split.
 const PIECE_BYTES: usize = 256 << 10;
-/// Most bytes that wait for one peer, and most bytes of an incomplete message from one peer.
+/// Maximum number of bytes queued for one peer; also the maximum size of a partly received message from one peer.
 const WAITING_MAX: usize = 1 << 30;
 
 /// Outgoing messages that wait for capacity, and incomplete incoming messages.
 #[derive(Default)]
 pub(super) struct HandoffQueue {
-    outgoing: BTreeMap<NodeId, Outgoing>,
-    /// Pieces received of a message whose last piece is missing.
+    outgoing: BTreeMap<NodeId, PeerSendQueue>,
+    /// For each peer, the pieces received so far of a message that is not complete yet.
     incomplete: BTreeMap<NodeId, Vec<u8>>,
 }
 
 #[derive(Default)]
-struct Outgoing {
-    messages: VecDeque<Parcel>,
-    /// Bytes of all messages.
+struct PeerSendQueue {
+    messages: VecDeque<ByteChain>,
+    /// Total size of the queued messages in bytes.
     bytes: usize,
-    /// Bytes of the first message that are sent.
+    /// Number of bytes of the first message that are already sent.
     sent: usize,
 }
 
 impl HandoffQueue {
     /// Queues a message for a peer.
-    pub(super) fn push(&mut self, peer: NodeId, message: Parcel) {
+    pub(super) fn push(&mut self, peer: NodeId, message: ByteChain) {
         let outgoing = self.outgoing.entry(peer).or_default();
         if outgoing.bytes + message.size() > WAITING_MAX {
             tracing::warn!(
@@ -45,7 +45,7 @@ impl HandoffQueue {
         outgoing.messages.push_back(message);
     }
 
-    /// True if no message waits.
+    /// True if no outgoing message is queued.
     pub(super) fn is_empty(&self) -> bool {
         self.outgoing.is_empty()
     }
@@ -55,7 +55,7 @@ impl HandoffQueue {
         self.outgoing.retain(|peer, outgoing| {
             while let Some(message) = outgoing.messages.front() {
                 let end = outgoing.sent + PIECE_BYTES;
-                let (piece, is_last) = (&message.copy(outgoing.sent..end)[..], message.size() <= end);
+                let (piece, is_last) = (&message.copy_range(outgoing.sent..end)[..], message.size() <= end);
                 let sent = if is_last && outgoing.sent == 0 {
                     node.cast_bulk(*peer, CAST_HANDOFF, piece)
                 } else {
@@ -77,7 +77,7 @@ impl HandoffQueue {
         });
     }
 
-    /// Takes a cast of a peer. Returns the message that it completes, if any; `None` also for other kinds of casts.
+    /// Handles a one-way message (cast) from a peer. Returns the handoff message that it completes, otherwise `None`.
     pub(super) fn receive(&mut self, peer: NodeId, kind: u16, body: &[u8]) -> Option<Vec<u8>> {
         match (kind, body) {
             (CAST_HANDOFF, _) => Some(body.to_vec()),
@@ -93,8 +93,9 @@ impl HandoffQueue {
         }
     }
 
-    /// Restarts the message under way in each direction: the peer had counted this node as down, so pieces may be lost.
-    pub(super) fn restart(&mut self, peer: NodeId) {
+    /// Restarts the partly transferred message in each direction: the peer had considered this node down, so pieces may be
+    /// lost.
+    pub(super) fn restart_transfers(&mut self, peer: NodeId) {
         self.incomplete.remove(&peer);
         if let Some(outgoing) = self.outgoing.get_mut(&peer) {
             outgoing.sent = 0;
@@ -102,7 +103,7 @@ impl HandoffQueue {
     }
 
     /// Drops all messages to and from a peer that is down.
-    pub(super) fn forget(&mut self, peer: NodeId) {
+    pub(super) fn remove_peer(&mut self, peer: NodeId) {
         self.outgoing.remove(&peer);
         self.incomplete.remove(&peer);
     }
@@ -120,10 +121,10 @@ mod tests {
         assert_eq!(queue.receive(b, CAST_HANDOFF, b"two"), Some(b"two".to_vec()));
         assert_eq!(queue.receive(a, CAST_HANDOFF_PIECE, &[1, b'e']), Some(b"one".to_vec()));
         assert_eq!(queue.receive(a, CAST_HANDOFF_PIECE, &[0, b'x']), None);
-        queue.forget(a);
+        queue.remove_peer(a);
         assert_eq!(queue.receive(a, CAST_HANDOFF_PIECE, &[1, b'y']), Some(b"y".to_vec()));
         assert_eq!(queue.receive(a, CAST_HANDOFF_PIECE, &[0, b'z']), None);
-        queue.restart(a);
+        queue.restart_transfers(a);
         assert_eq!(queue.receive(a, CAST_HANDOFF_PIECE, &[1, b'w']), Some(b"w".to_vec()));
         assert_eq!(queue.receive(a, 77, b"a kind of a later version"), None);
     }

@@ -10,7 +10,7 @@ use crate::shard::message::{ShardHandle, ShardMessage};
 /// The only writer of [`Interest`].
 pub(super) struct InterestWriter {
     buffer: DoubleBuffer<Interest, Change>,
-    /// Shards that wait until every shard sees an edition.
+    /// Pending acknowledgements as (edition, shard, ticket). Each is sent once all shards see that edition of the routes.
     waiting: Vec<(u64, usize, Ticket)>,
 }
 
@@ -20,41 +20,41 @@ impl InterestWriter {
     }
 
     /// Queues a change for the next [`InterestWriter::publish`].
-    pub(super) fn change(&mut self, change: Change) {
-        self.buffer.change(change);
+    pub(super) fn queue_change(&mut self, change: Change) {
+        self.buffer.queue_change(change);
     }
 
-    /// See [`DoubleBuffer::latest`].
-    pub(super) fn latest(&self) -> u64 {
-        self.buffer.latest()
+    /// Returns the edition that contains all queued changes. See [`DoubleBuffer::latest_version`].
+    pub(super) fn latest_edition(&self) -> u64 {
+        self.buffer.latest_version()
     }
 
-    /// See [`DoubleBuffer::seen`].
-    pub(super) fn seen(&mut self) -> u64 {
-        self.buffer.seen()
+    /// Returns the oldest edition that any shard may still use. See [`DoubleBuffer::version_seen_by_all`].
+    pub(super) fn edition_seen_by_all(&mut self) -> u64 {
+        self.buffer.version_seen_by_all()
     }
 
-    /// Answers the ticket of a shard when every shard sees all changes queued so far.
+    /// Registers a shard's ticket, to be acknowledged once every shard sees all changes queued so far.
     pub(super) fn answer_when_seen(&mut self, shard: usize, ticket: Ticket) {
-        self.waiting.push((self.buffer.latest(), shard, ticket));
+        self.waiting.push((self.buffer.latest_version(), shard, ticket));
     }
 
-    /// Makes the queued changes visible, and answers the tickets whose edition every shard sees. A shard in the middle of a long
-    /// turn still uses an earlier edition.
+    /// Makes the queued changes visible, and acknowledges the tickets whose edition every shard sees. A shard that is in a
+    /// long loop iteration still uses an earlier edition.
     pub(super) fn publish(&mut self, shards: &[ShardHandle]) {
         self.buffer.publish();
-        let seen = self.buffer.seen();
+        let seen = self.buffer.version_seen_by_all();
         for (_, shard, ticket) in self.waiting.extract_if(.., |(edition, ..)| *edition <= seen) {
             shards[shard].sender.send(ShardMessage::RoutesIn(ticket));
         }
     }
 
-    /// True if a ticket waits, or if a shard uses an earlier edition.
-    pub(super) fn is_behind(&mut self) -> bool {
-        !self.waiting.is_empty() || self.buffer.seen() < self.buffer.latest()
+    /// True if a ticket is still unacknowledged, or if a shard still uses an earlier edition of the routes.
+    pub(super) fn is_waiting_for_shards(&mut self) -> bool {
+        !self.waiting.is_empty() || self.buffer.version_seen_by_all() < self.buffer.latest_version()
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the spare memory that was allocated during a load peak.
     pub(super) fn shrink(&mut self) {
         self.buffer.shrink();
         self.waiting.shrink();

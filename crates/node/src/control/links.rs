@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::message::ControlMessage;
 use super::wire::AsyncWire;
 
-/// Time limit for the last bytes of a link that is closed.
+/// Timeout for writing the remaining bytes when a link is being closed.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The open links.
@@ -26,7 +26,7 @@ pub(super) struct Links {
 enum LinkCommand {
     /// Write these bytes.
     Send(Vec<u8>),
-    /// Write the bytes that are left, then end.
+    /// Write the remaining bytes, then end the task.
     Close,
 }
 
@@ -44,7 +44,7 @@ impl Links {
 
     pub(super) fn send(&self, link: LinkId, bytes: &[u8]) {
         if let Some(task) = self.tasks.get(&link) {
-            // A link that has ended reports that itself.
+            // Ignore a send error: a link task that has ended reports its end itself.
             let _ = task.send(LinkCommand::Send(bytes.to_vec()));
         }
     }
@@ -62,7 +62,7 @@ impl Links {
     }
 }
 
-/// Carries the bytes of a link until it ends.
+/// Reads and writes the socket of a link until the link ends.
 async fn run(
     link: LinkId,
     mut wire: AsyncWire,
@@ -104,13 +104,13 @@ async fn run(
         if let Err(error) = outcome {
             tracing::debug!(%error, "a link between nodes has ended");
         }
-        // A write can fail before the last bytes of the peer are read, and these may announce an orderly stop.
+        // Read once more: a write can fail before the peer's last bytes are read, and these may announce an orderly stop.
         let _ = read(link, &mut wire, &mut buffer, &control).await;
         control.send(ControlMessage::LinkDown { link });
     }
 }
 
-/// Writes `out` from `written` on, as far as the socket takes it. Returns `true` if nothing is left, neither here nor in TLS.
+/// Writes `out` from offset `written` until the socket blocks. Returns `true` if nothing is left in `out` or the TLS buffer.
 fn write(wire: &mut AsyncWire, out: &mut Vec<u8>, written: &mut usize) -> io::Result<bool> {
     let mut blocked = false;
     while *written < out.len() {
@@ -123,7 +123,7 @@ fn write(wire: &mut AsyncWire, out: &mut Vec<u8>, written: &mut usize) -> io::Re
             Err(e) => return Err(e),
         }
     }
-    blocked |= !wire.try_push()?;
+    blocked |= !wire.try_flush()?;
     if *written == out.len() {
         out.clear();
         *written = 0;
@@ -132,7 +132,7 @@ fn write(wire: &mut AsyncWire, out: &mut Vec<u8>, written: &mut usize) -> io::Re
     Ok(!blocked)
 }
 
-/// Reads until nothing is left, and passes it on to the control thread.
+/// Reads all available bytes and passes them to the control thread.
 async fn read(
     link: LinkId,
     wire: &mut AsyncWire,
@@ -144,8 +144,8 @@ async fn read(
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(count) => {
                 control.send(ControlMessage::LinkBytes { link, bytes: buffer[..count].to_vec() });
-                // A peer that sends without a pause must neither block the other links, nor fill the inbox faster than it is
-                // read.
+                // Yield, so that a peer that sends continuously neither blocks the other links nor fills the inbox faster
+                // than the control thread reads it.
                 tokio::task::yield_now().await;
             }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(()),

@@ -1,4 +1,4 @@
-//! Alarms about membership: members that are down, and this node if it has to join a cluster or has lost its record of it.
+//! Membership alarms: a member is down, this node has to join a cluster, or this node has lost its membership state.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +9,23 @@ use serde_json::json;
 use super::state_file::SavedState;
 use crate::alarms::Alarms;
 
-/// Alarm while this node refuses clients, because a cluster misses a member of its name.
+/// Name of the alarm that is active while this node refuses clients because a cluster has an absent member of the same name.
 const NOT_JOINED: &str = "node_not_joined";
-/// Alarm about `data/cluster.state`.
+/// Name of the alarm about a damaged `data/cluster.state`.
 const STATE_DAMAGED: &str = "cluster_state_damaged";
 
-/// Time for the other members to start after this node, in milliseconds.
+/// Grace period in milliseconds for the other members to start after this node, before they are reported as down.
 const START_GRACE: u64 = 30_000;
-/// Time for automatic discovery to join a replaced node without an alarm, in milliseconds.
+/// Grace period in milliseconds in which discovery can join a replacement node to its cluster before the alarm is raised.
 const DISCOVERY_GRACE: u64 = 2_000;
 
-/// The state behind the alarms.
+/// The state needed to activate and deactivate the membership alarms.
 pub(super) struct MemberAlarms {
     /// The absent members that have been reported, each with its name at that time.
     absent: BTreeMap<NodeId, NodeName>,
     /// Time at which this node started or last got a new member.
     grace_from: u64,
-    /// Time since which this node waits for a join.
+    /// Time since which this node has been waiting to join a cluster.
     waits_since: Option<u64>,
     discovers: bool,
 }
@@ -40,11 +40,11 @@ impl MemberAlarms {
         }
     }
 
-    /// Reports a member that has gone, also if it is back before the next [`MemberAlarms::update`].
-    pub fn note(&mut self, event: &Event, at: u64, alarms: &mut Alarms) {
+    /// Raises the alarm for a member that goes down, even if it is back before the next [`MemberAlarms::update`].
+    pub fn handle_event(&mut self, event: &Event, at: u64, alarms: &mut Alarms) {
         match event {
             Event::Down { how: DownReason::Left, .. } => {}
-            // An operator has planned this: it belongs in the history, but must not wake anybody.
+            // A planned stop is recorded in the alarm history, but must not raise an active alarm.
             Event::Down { id, name, how: DownReason::Stopped } => {
                 self.absent.insert(*id, name.clone());
                 let (details, message) = (json!({ "node": name.as_str() }), format!("{name} was stopped"));
@@ -62,7 +62,7 @@ impl MemberAlarms {
         }
     }
 
-    /// Ends the alarms whose cause is over, and begins those that depend on time.
+    /// Deactivates the alarms whose cause is over, and activates the alarms whose grace period has passed.
     pub fn update(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
         let is_over = |id: &NodeId| node.member(*id).is_none() || node.is_running(*id);
         for (_, name) in self.absent.extract_if(.., |id, _| is_over(id)) {
@@ -73,7 +73,7 @@ impl MemberAlarms {
                 self.report_down(member.id, &member.name, UNSEEN, alarms);
             }
         }
-        self.update_not_joined(node, at, alarms);
+        self.update_not_joined_alarm(node, at, alarms);
     }
 
     fn report_down(&mut self, id: NodeId, name: &NodeName, reason: &str, alarms: &mut Alarms) {
@@ -84,8 +84,9 @@ impl MemberAlarms {
         alarms.activate(&format!("node_down/{name}"), json!({ "node": name.as_str() }), message);
     }
 
-    fn update_not_joined(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
-        let Some(member) = node.vacancy().and_then(|vacancy| vacancy.members.first()) else {
+    fn update_not_joined_alarm(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
+        let Some(member) = node.replaced_member().and_then(|replaced_member| replaced_member.members.first())
+        else {
             if self.waits_since.take().is_some() {
                 alarms.deactivate(NOT_JOINED);
             }
@@ -118,8 +119,8 @@ pub(super) fn down_reason(how: DownReason) -> &'static str {
     }
 }
 
-/// Reports damage of the members' record that the start has found.
-pub(super) fn report_saved_state(saved: &SavedState, alarms: &mut Alarms) {
+/// Raises an alarm if the membership state file was found damaged at startup.
+pub(super) fn report_damaged_state_file(saved: &SavedState, alarms: &mut Alarms) {
     match saved {
         SavedState::Absent | SavedState::Intact(_) => {}
         SavedState::FromCopy(_) => {

@@ -1,4 +1,4 @@
-//! The connections to the other members, as operators see them.
+//! The status of the connections to the other members, for display to operators.
 
 use cluster::{Cause, DownReason, LinkState, MemberLink};
 
@@ -7,7 +7,7 @@ use crate::shard::lanes::LaneBacklog;
 use crate::status::{Link, LinkWord};
 
 impl Control {
-    /// Returns the connections to the other members, sorted by name, without the round trips.
+    /// Returns the connections to the other members, sorted by name. Round-trip times are not filled in.
     pub(super) fn member_links(&mut self, backlogs: &[LaneBacklog]) -> Vec<Link> {
         let now = self.fx.clock.cluster_now();
         let mut links: Vec<Link> = Vec::new();
@@ -27,7 +27,7 @@ impl Control {
                 waiting_bytes: bytes,
                 waiting_frames: frames,
                 since: member.since,
-                error: fault(&member).map(str::to_owned),
+                error: disconnection_reason(&member).map(str::to_owned),
             });
         }
         links.sort_by(|a, b| a.node.cmp(&b.node));
@@ -36,7 +36,7 @@ impl Control {
 }
 
 /// Returns a sentence about the reason why a member is not connected.
-fn fault(link: &MemberLink) -> Option<&'static str> {
+fn disconnection_reason(link: &MemberLink) -> Option<&'static str> {
     if link.state == LinkState::Connected {
         return None;
     }

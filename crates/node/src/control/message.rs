@@ -18,36 +18,36 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use crate::alarms::Alarm;
-use crate::availability::Stance;
+use crate::availability::HandoffStatus;
 use crate::shard::lanes::LaneBacklog;
-use crate::shard::message::{LaneOut, Note, Pools, Reply};
+use crate::shard::message::{BufferPoolPolicy, LaneOut, Reply, ShardNotification};
 use crate::status::{ClusterEvent, ClusterStatus, Link};
 
 /// A message to the control thread.
 pub enum ControlMessage {
-    /// Notes of a shard, in their order.
-    Notes { shard: usize, notes: Vec<Note> },
-    /// A control connection has passed its handshake, in which this node was `own`.
+    /// Notifications from a shard to the control thread, in the order in which they were made.
+    Notes { shard: usize, notes: Vec<ShardNotification> },
+    /// A control connection has completed its handshake. `own` is the id that this node had during the handshake.
     LinkUp { dial: Option<DialId>, own: NodeId, peer: Box<Peer>, wire: Box<Wire>, rest: Vec<u8> },
-    /// A dial has failed.
+    /// An attempt to connect to another node has failed.
     DialFailed { dial: DialId, cause: Cause },
-    /// Bytes of a control connection.
+    /// Bytes received on a control connection.
     LinkBytes { link: LinkId, bytes: Vec<u8> },
     /// A control connection is closed.
     LinkDown { link: LinkId },
     /// A connection for a peer's data lane.
     LaneIn { own: NodeId, peer: Box<Peer>, lane: u16, wire: Box<Wire>, rest: Vec<u8> },
-    /// A connection for this node's data lane to a peer; `None` if none could be made.
+    /// A connection for this node's data lane to a peer. `made` is `None` if the connection attempt has failed.
     LaneOut { node: NodeId, shard: usize, made: Option<Box<LaneOut>> },
-    /// An attempt to connect a data lane of a peer, which cannot connect itself, has ended. `made` hands the connection over.
+    /// Result of an attempt to open a data lane for a peer that cannot connect itself. `made` carries the new connection.
     PeerLaneDialled { node: NodeId, lane: u16, made: Option<Box<ControlMessage>> },
-    /// This thread and then the shards give up the capacity of a peak.
-    Shrink(Pools),
+    /// Tells the control thread, and then the shards, to free the spare memory left by a load peak.
+    Shrink(BufferPoolPolicy),
     /// A command of another thread or task of this node.
     Command(ControlCommand),
 }
 
-/// A route, and the node that has it; `None` for this node.
+/// The filter of a route and the name of the node that owns it; `None` means this node.
 pub type RouteOwner = (Arc<str>, Option<Arc<NodeName>>);
 
 /// A command to the control thread: a request about the cluster, or a change.
@@ -56,19 +56,19 @@ pub enum ControlCommand {
     Uptime(Reply<Duration>),
     /// Running and stopped members, with the digests of their tables.
     Status(Reply<ClusterStatus>),
-    /// The cluster of this node.
+    /// Returns the id of this node's cluster.
     ClusterId(Reply<ClusterId>),
     /// Members of a former cluster that do not know yet that this node has left it.
     PendingLeaveNotices {
         cluster: ClusterId,
         reply: Reply<Vec<NodeName>>,
     },
-    /// Joins, leaves, heals and others. The answer comes when the command has ended.
+    /// Runs a membership command such as join, leave or heal. The reply is sent when the command has finished.
     Cluster(Command, Reply<Outcome>),
     /// The state that discovery needs to begin a round.
     DiscoveryState(Reply<discovery::NodeState>),
-    /// The switch of automatic discovery.
-    DiscoverySwitch(Reply<cluster::Discovery>),
+    /// Returns whether automatic discovery is switched on or off.
+    DiscoverySwitch(Reply<cluster::DiscoveryMode>),
     /// Connects to a member that discovery has found under a new name.
     DialDiscovered(NodeName),
     /// Sends a request to the API layer of a member. The answer is [`Cause::NodeNotInCluster`] if there is no such member.
@@ -88,17 +88,17 @@ pub enum ControlCommand {
         nodes: Vec<String>,
         reply: Reply<Vec<String>>,
     },
-    /// Asks all members that may run whether they take sessions.
-    Stances(Reply<Vec<PeerStance>>),
+    /// Asks all members that may be running for their handoff status, that is, whether they accept sessions.
+    HandoffStatuses(Reply<Vec<PeerHandoffStatus>>),
     /// `true` if handoff messages wait for capacity on a link.
     HasQueuedHandoffs(Reply<bool>),
     /// The progress of a starting node in learning the tables of its peers.
-    CatchUp(Reply<CatchUp>),
+    CatchUp(Reply<CatchUpProgress>),
     /// Running members to which this node has no data lane.
     UnreachedNodes(Reply<Vec<String>>),
-    /// Milliseconds for which messages of each shard have waited for each peer.
+    /// Reports, for each shard and peer, how many milliseconds outgoing messages have been waiting.
     LaneLags(Vec<(Destination, u64)>),
-    /// The connections to the other members. `backlogs` has the messages of all shards that wait for them.
+    /// Returns the status of the connections to the other members. `backlogs` has the queued data of all shards for them.
     Links {
         backlogs: Vec<LaneBacklog>,
         reply: Reply<Vec<Link>>,
@@ -109,36 +109,36 @@ pub enum ControlCommand {
     Metrics(Reply<ClusterMetrics>),
     /// All routes of all running nodes.
     Routes(Reply<Vec<RouteOwner>>),
-    /// The shared groups that have members on any running node. A group may be there several times.
+    /// Returns the shared subscription groups with members on any running node. The list may contain duplicates.
     SharedGroups(Reply<Vec<Arc<str>>>),
-    /// The directory for copies of data that a change of the cluster deletes.
+    /// Returns the directory where data is backed up before it is deleted on joining or leaving a cluster.
     BackupDir(Reply<PathBuf>),
     /// Copies all data to the backup directory and deletes it. The inner receiver is signalled when the deletion is on disk.
-    MoveDataAside(cluster::Wipe, Reply<io::Result<oneshot::Receiver<()>>>),
-    /// Restarts the cluster machine as that of an empty node, after [`ControlCommand::MoveDataAside`].
+    MoveDataAside(cluster::WipeReason, Reply<io::Result<oneshot::Receiver<()>>>),
+    /// Restarts the cluster state machine as an empty node, after [`ControlCommand::MoveDataAside`].
     StartAnew,
-    /// The time at which the rules of a joined cluster have arrived, if clients wait for them.
+    /// Returns the time at which the rule engine's rules arrived after a join, if clients are refused until these rules run.
     AwaitedRules(Reply<Option<mqtt::Now>>),
-    /// The rules of that time run, so clients are admitted.
+    /// Reports that the rule engine now runs the rules that arrived at the given time, so clients can be admitted.
     RulesRun(mqtt::Now, Reply<()>),
     Records(RecordCommand),
     Alarms(AlarmCommand),
 }
 
-/// A member, and whether it takes sessions.
+/// A cluster member with its handoff status, which says whether it accepts sessions.
 #[derive(Clone, Debug)]
-pub struct PeerStance {
+pub struct PeerHandoffStatus {
     pub name: String,
     pub destination: Destination,
-    pub stance: Stance,
+    pub handoff_status: HandoffStatus,
 }
 
-/// The steps in which a node that has started learns the routes and the client ids of its peers.
+/// The progress of a newly started node in learning the routes and the client ids of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CatchUp {
+pub enum CatchUpProgress {
     /// A member has neither answered nor refused a connection yet.
     Connecting,
-    /// The tables of a running member are in transit.
+    /// The tables of a running member are still being copied to this node.
     Copying,
     Done,
 }
@@ -162,25 +162,25 @@ pub struct ClusterMetrics {
 
 /// A command about the records that all nodes replicate: retained messages, users, ACL rules and bans.
 pub enum RecordCommand {
-    /// Deletes retained messages in the whole cluster; the number of those that existed.
+    /// Deletes retained messages in the whole cluster. Replies with the number of messages that existed.
     DeleteRetained { topics: Vec<String>, reply: Reply<u64> },
     /// Deletes some of the retained messages that have expired; `true` if there are more.
     ExpireRetained(Reply<bool>),
     /// Removes bans that have ended.
     ExpireBans,
-    /// Writes records about access, or removes those without a value, in the whole cluster. Answers `true` once they are on disk,
-    /// and `false` at once if the disk takes nothing.
+    /// Writes access control records in the whole cluster; a record without a value is removed. Replies `true` once the
+    /// records are on disk, or `false` immediately if the disk is stuck.
     WriteAccess { records: Vec<AccessRecord>, reply: Reply<bool> },
     /// Writes or removes an LwM2M registration in the whole cluster. Answers like [`RecordCommand::WriteAccess`].
     WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
-    /// Removes some expired registrations after a key. Answers the key for the next step, if there is one.
+    /// Removes a batch of expired LwM2M registrations after the key `after`. Replies with the key to continue from, if any.
     ExpireRegistrations { after: Option<Vec<u8>>, reply: Reply<Option<Vec<u8>>> },
-    /// All records about access as they are now.
+    /// Returns a snapshot of all access control records.
     AccessSnapshot(Reply<Snapshot>),
-    /// Writes retained messages in the whole cluster. Answers the topics of those that the retainer does not take, once the others
-    /// are on disk.
+    /// Writes retained messages in the whole cluster. Once the accepted messages are on disk, replies with the topics of the
+    /// messages that the retainer has refused.
     WriteRetained { messages: Vec<Message>, reply: Reply<Vec<String>> },
-    /// Creates a user of the configuration unless the cluster has one of that name; `true` if it was created.
+    /// Creates a user from the configuration unless the cluster has a user of that name. Replies `true` if it was created.
     CreateUser { kind: Kind, name: String, record: Vec<u8>, reply: Reply<bool> },
 }
 
@@ -194,13 +194,13 @@ pub enum AlarmCommand {
     ClearPast,
     /// Activates an alarm unless it is active.
     Activate { name: String, details: Value, message: String },
-    /// Activates an alarm, or replaces the facts of the active one.
+    /// Activates an alarm, or updates its details and message if it is already active.
     Update { name: String, details: Value, message: String },
     /// Clears an alarm; `false` if it is not active.
     Deactivate { name: String, reply: Reply<bool> },
-    /// Replaces `alarm.*`.
+    /// Replaces the `alarm.*` settings.
     Configure(config::Alarms),
-    /// Sets the alarm about closed listeners: each with its fault.
+    /// Sets the alarm about closed listeners. Each pair is a listener id and its fault.
     ListenerFaults(Vec<(String, String)>),
     /// Sets the alarm about memory: bytes used and limit; `None` clears it.
     MemoryShortage(Option<(u64, u64)>),
@@ -218,10 +218,10 @@ impl From<AlarmCommand> for ControlCommand {
     }
 }
 
-/// The key of a record about access, and its value; `None` removes the record.
+/// The key and value of an access control record. A value of `None` removes the record.
 pub type AccessRecord = (Vec<u8>, Option<Vec<u8>>);
 
-/// The control thread, for all other threads and tasks.
+/// Handle through which other threads and tasks send commands to the control thread.
 #[derive(Clone)]
 pub struct ControlHandle {
     pub sender: Sender<ControlMessage>,
@@ -239,17 +239,17 @@ impl ControlHandle {
     }
 
     /// Activates an alarm unless it is active.
-    pub fn activate(&self, name: &str, details: Value, message: String) {
+    pub fn activate_alarm(&self, name: &str, details: Value, message: String) {
         self.tell(AlarmCommand::Activate { name: name.to_owned(), details, message });
     }
 
-    /// Activates an alarm, or replaces the facts of the active one.
+    /// Activates an alarm, or updates its details and message if it is already active.
     pub fn update_alarm(&self, name: &str, details: Value, message: String) {
         self.tell(AlarmCommand::Update { name: name.to_owned(), details, message });
     }
 
     /// Deactivates an alarm if it is active.
-    pub fn deactivate(&self, name: &str) {
+    pub fn deactivate_alarm(&self, name: &str) {
         drop(self.ask(|reply| AlarmCommand::Deactivate { name: name.to_owned(), reply }));
     }
 

@@ -14,6 +14,7 @@ mod effects;
 mod events;
 mod exclusive;
 mod handoff_queue;
+mod handoff_statuses;
 mod holders;
 mod interest;
 mod links;
@@ -29,7 +30,6 @@ mod recent_events;
 mod records;
 mod replica_view;
 mod shrinking;
-mod stances;
 mod state_file;
 mod sync;
 mod sys_filters;
@@ -53,39 +53,39 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::alarms::Alarms;
 use crate::events::NodeEvent;
-use crate::shard::Shared;
+use crate::shard::SharedNodeState;
 use crate::shard::message::ShardHandle;
 
-pub use accept::accept;
-pub use access::recheck;
+pub use accept::accept_peers;
+pub use access::recheck_acl;
 pub use bus::BusSettings;
-pub use copy_check::refuse_copy;
+pub use copy_check::ensure_data_is_not_a_copy;
 pub use dial::Dialer;
-pub use discoverable::Discoverable;
+pub use discoverable::DiscoveryAdapter;
 pub use state_file::SavedState;
 
-use effects::NodeFx;
+use effects::ClusterEffects;
 use member_alarms::MemberAlarms;
 use message::{ClusterMetrics, ControlMessage};
 use recent_events::RecentEvents;
-use replica_view::ReplicaView;
+use replica_view::ReplicaMembershipView;
 use wire_ids::{GROUPS, ROUTES};
 
 /// Everything that the control thread needs.
-pub struct Parts {
+pub struct ControlParts {
     pub setup: cluster::Setup,
-    /// The origin of the state in `setup`.
+    /// The condition in which the membership state in `setup` was found on disk.
     pub saved: SavedState,
     /// True if sessions of the last run are on disk.
     pub has_stored_sessions: bool,
     pub bus: BusSettings,
     pub shards: Vec<ShardHandle>,
     pub interest: platform::double_buffer::DoubleBuffer<broker::routes::Interest, broker::routes::Change>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<SharedNodeState>,
     pub access: AccessStore,
     pub registrations: crate::registrations::RegistrationStore,
     pub alarms: Alarms,
-    /// The stamps of the records on disk.
+    /// Timestamps of the records that were loaded from disk.
     pub loaded: Vec<cluster::Stamp>,
     pub data_dir: PathBuf,
     pub discovery: Arc<DiscoveryHandle>,
@@ -93,7 +93,7 @@ pub struct Parts {
 
 /// Interval of the periodic work, in milliseconds.
 const PERIOD_MS: u64 = 500;
-/// Longest sleep of the loop. The clock may be set, so it is read again after that.
+/// Maximum sleep time of the loop. The system clock may be adjusted, so it is read again at least this often.
 const SLEEP_MAX_MS: u64 = 1_000;
 /// Time for the links to send the last messages before the thread ends.
 const FAREWELL: Duration = Duration::from_millis(100);
@@ -101,50 +101,50 @@ const FAREWELL: Duration = Duration::from_millis(100);
 /// The control thread's state.
 pub struct Control {
     node: Node,
-    fx: NodeFx,
-    /// Number of the latest command for the cluster machine.
+    fx: ClusterEffects,
+    /// Sequence number of the latest command sent to the cluster state machine.
     command_serial: u64,
     started: Instant,
     alarms: Alarms,
     member_alarms: MemberAlarms,
     recent_events: RecentEvents,
-    /// Digest of the retained messages when expired ones were deleted last. So the metrics need no lock on the messages.
+    /// Digest of the retained messages at the last expiry sweep, cached so that metrics need not lock the messages.
     retained_digest: Digest,
-    /// Starts rounds of discovery.
+    /// Handle for starting rounds of cluster discovery.
     discovery: Arc<DiscoveryHandle>,
     /// True if an automatic discovery strategy is configured.
     discovers: bool,
     /// Time of the latest periodic work.
     periodic_at: u64,
-    replica_view: ReplicaView,
-    /// Nodes whose last link was that of a release without offers.
+    replica_view: ReplicaMembershipView,
+    /// Peers that, as of their last connection, run an older release that does not accept offered sessions.
     outdated: HashSet<cluster::NodeId>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedNodeState>,
     has_replicated_sessions: Arc<AtomicBool>,
-    /// True from a start with sessions on disk until a wipe.
+    /// True if the node started with sessions on disk and has not wiped its data since.
     has_stored_sessions: bool,
-    /// True while this node refuses clients because of a [`cluster::Vacancy`].
+    /// True while this node refuses clients because it has the name of an absent member: see [`cluster::ReplacedMember`].
     waits_for_join: bool,
-    joined_rules: wipe::JoinedRules,
+    joined_rules: wipe::RulesAfterJoin,
 }
 
 impl Control {
     /// Starts the cluster machine with the data of this node.
     ///
     /// # Errors
-    /// The reason why the node cannot start, for operators.
-    pub fn new(parts: Parts) -> Result<Control, String> {
+    /// Returns the reason why the node cannot start, for operators.
+    pub fn new(parts: ControlParts) -> Result<Control, String> {
         let now = parts.shared.clock.cluster_now();
         let loaded = parts.loaded;
         let setup = parts.setup;
         let (name, discovers) = (setup.name.clone(), setup.discovers);
         let member_alarms = MemberAlarms::new(&setup, now.at);
         let data = data::NodeData::new(&parts.shared, parts.access, parts.registrations, parts.data_dir);
-        let mut fx = NodeFx::new(parts.bus, parts.shards, parts.interest, &parts.shared, data);
+        let mut fx = ClusterEffects::new(parts.bus, parts.shards, parts.interest, &parts.shared, data);
         let mut node =
             Node::new(setup, now, &mut fx).map_err(|error| format!("{name} cannot start: {error}"))?;
         for stamp in &loaded {
-            node.loaded(*stamp);
+            node.observe_stamp(*stamp);
         }
         fx.set_identity(&node.identity());
         let mut control = Control {
@@ -159,24 +159,24 @@ impl Control {
             discovery: parts.discovery,
             discovers,
             periodic_at: 0,
-            replica_view: ReplicaView::default(),
+            replica_view: ReplicaMembershipView::default(),
             outdated: HashSet::new(),
             shared: parts.shared.clone(),
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
-            joined_rules: wipe::JoinedRules::Running,
+            joined_rules: wipe::RulesAfterJoin::Running,
         };
         let watchers = control.fx.watchers.clone();
         control.alarms.on_change(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));
-        member_alarms::report_saved_state(&parts.saved, &mut control.alarms);
+        member_alarms::report_damaged_state_file(&parts.saved, &mut control.alarms);
         control.update_rank();
-        control.open_or_close();
+        control.update_client_admission();
         control.update_replica_view(true);
         Ok(control)
     }
 
-    /// Runs until `stop` is signalled, and then tells the peers.
+    /// Runs until `stop` is signalled, and then tells the peers that this node stops.
     pub async fn run(
         mut self,
         inbox: Inbox<ControlMessage>,
@@ -187,11 +187,11 @@ impl Control {
         let mut messages = Vec::new();
         let mut is_stopping = false;
         while !is_stopping {
-            let sleep = self.sleep_time();
+            let sleep = self.time_until_next_work();
             tokio::select! {
                 () = bell.notified() => {}
                 () = tokio::time::sleep(sleep) => {}
-                // The inbox may have the last alarms.
+                // Run one last iteration after the stop signal, because the inbox may still contain alarms.
                 _ = &mut stop => is_stopping = true,
             }
             inbox.take(&mut messages);
@@ -202,13 +202,13 @@ impl Control {
         }
         let now = self.fx.clock.cluster_now();
         self.node.stop(now, &mut self.fx);
-        self.fx.data.release_lock();
+        self.fx.data.release_retained_lock();
         tokio::time::sleep(FAREWELL).await;
     }
 
     /// Returns the time until the loop has work even if no message arrives.
-    fn sleep_time(&mut self) -> Duration {
-        if self.fx.is_behind() {
+    fn time_until_next_work(&mut self) -> Duration {
+        if self.fx.is_waiting_for_shards() {
             return Duration::from_millis(1);
         }
         let now = self.fx.clock.now().0;
@@ -222,11 +222,11 @@ impl Control {
         match message {
             ControlMessage::Notes { shard, notes } => {
                 for note in notes {
-                    self.handle_note(shard, note);
+                    self.handle_shard_note(shard, note);
                 }
             }
             ControlMessage::LinkUp { dial, own, peer, wire, rest } => {
-                // This node may have another identity since the handshake began: the link is void then.
+                // Drop the link if this node's identity has changed since the handshake began.
                 let link = if own == self.node.identity().id { self.fx.open_link(*wire) } else { None };
                 let Some(link) = link else {
                     if let Some(dial) = dial {
@@ -234,8 +234,8 @@ impl Control {
                     }
                     return;
                 };
-                self.replica_view.note_link(&peer);
-                self.note_release(&peer);
+                self.replica_view.record_peer_capabilities(&peer);
+                self.record_handoff_support(&peer);
                 self.update_rank();
                 self.node.link_up(link, dial, &peer, now, &mut self.fx);
                 if !rest.is_empty() {
@@ -255,28 +255,30 @@ impl Control {
             ControlMessage::LaneIn { own, peer, lane, wire, rest } => {
                 // Only members may send messages.
                 if own == self.node.identity().id && self.node.member(peer.id).is_some() {
-                    self.fx.lane_in(&peer, lane, *wire, rest);
+                    self.fx.handle_incoming_lane(&peer, lane, *wire, rest);
                 }
             }
             ControlMessage::LaneOut { node, shard, made } => {
                 let is_running = self.node.member(node).is_some() && self.node.is_running(node);
-                self.fx.lane_out(node, shard, made, is_running);
+                self.fx.handle_outgoing_lane(node, shard, made, is_running);
             }
-            ControlMessage::PeerLaneDialled { node, lane, made } => self.peer_lane_dialled(node, lane, made),
-            ControlMessage::Shrink(pools) => self.shrink(pools),
+            ControlMessage::PeerLaneDialled { node, lane, made } => {
+                self.handle_peer_lane_dialled(node, lane, made)
+            }
+            ControlMessage::Shrink(pools) => self.release_spare_memory(pools),
             ControlMessage::Command(command) => self.execute(command),
         }
     }
 
-    /// Does the work that the messages of a turn have caused.
+    /// Does the deferred work at the end of a loop iteration, after all received messages were handled.
     fn finish_turn(&mut self) {
         let now = self.fx.clock.cluster_now();
-        self.fx.data.release_lock();
+        self.fx.data.release_retained_lock();
         if now.at >= self.periodic_at + PERIOD_MS {
             self.periodic_at = now.at;
-            self.fx.data.retry_persist();
+            self.fx.data.retry_persist_state();
             self.supervise_lanes();
-            self.compare_clocks();
+            self.update_clock_skew_alarm();
         }
         if !self.fx.handoffs.is_empty() {
             // A claim has to arrive before the handoff messages about its client id.
@@ -286,42 +288,42 @@ impl Control {
         if self.node.wake_at().is_some_and(|at| at <= now.at) {
             self.node.expire(now, &mut self.fx);
         }
-        self.finish_holders(now);
+        self.flush_route_holder_changes(now);
         let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
         for event in std::mem::take(&mut self.fx.deferred.events) {
             self.handle_event(event);
         }
-        if members_may_differ || self.waits_for_join != self.node.vacancy().is_some() {
+        if members_may_differ || self.waits_for_join != self.node.replaced_member().is_some() {
             self.update_rank();
             self.member_alarms.update(&self.node, now.at, &mut self.alarms);
         }
         self.fx.apply_access_changes();
         self.update_replica_view(members_may_differ);
-        self.open_or_close();
+        self.update_client_admission();
         if let Some(why) = self.fx.deferred.wipe.take() {
-            self.recent_events.note_wipe(&why, &self.node.identity().name, now.unix);
+            self.recent_events.record_join_or_leave(&why, &self.node.identity().name, now.unix);
             self.begin_wipe(why);
         }
-        self.fx.data.release_lock();
-        self.sync_shards();
+        self.fx.data.release_retained_lock();
+        self.start_requested_syncs();
         self.finish_syncs();
         self.finish_exclusive_rounds(now);
         self.fx.interest.publish(&self.fx.shards);
         self.answer_peer_syncs();
-        self.answer_stance_requests();
+        self.answer_handoff_status_requests();
         for (request, body) in std::mem::take(&mut self.fx.deferred.api_requests) {
             self.fx.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
         }
-        // Other tasks of this thread use the retained messages between two turns.
-        self.fx.data.release_lock();
+        // Release the lock, because other tasks of this thread use the retained messages between two loop iterations.
+        self.fx.data.release_retained_lock();
         self.fx.data.disk.commit_retained();
     }
 
-    /// Brings the rank of this node's cluster up to date, which decides about the direction of a join.
+    /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
     fn update_rank(&mut self) -> cluster::Rank {
-        self.fx.data.release_lock();
+        self.fx.data.release_retained_lock();
         let has_data = self.has_stored_sessions
-            || !self.fx.data.access.is_blank()
+            || !self.fx.data.access.has_no_operator_writes()
             || self.has_replicated_sessions.load(Ordering::Relaxed)
             || self.fx.data.retained.read().has_messages_of_clients();
         self.node.set_has_data(has_data);
@@ -349,7 +351,7 @@ impl Control {
         }
     }
 
-    /// Connects to other nodes as this node.
+    /// Returns a dialer that connects to other nodes with this node's identity.
     pub fn dialer(&self) -> Dialer {
         self.fx.dialer.clone()
     }
@@ -361,11 +363,11 @@ impl Control {
 }
 
 /// Opens the listening socket for other nodes.
-pub fn listen(address: std::net::SocketAddr) -> io::Result<std::net::TcpListener> {
+pub fn bind_cluster_listener(address: std::net::SocketAddr) -> io::Result<std::net::TcpListener> {
     net::listen::bind_exclusive(address)
 }
 
-/// Returns a number for a node name, not 0, that is the same on all nodes. It gives the members of shared groups one order.
+/// Hashes a node name to a non-zero key that is the same on all nodes, so all order shared group members the same way.
 pub fn node_key(name: &str) -> u64 {
     use std::hash::BuildHasher;
     foldhash::fast::FixedState::with_seed(0).hash_one(name).max(1)

@@ -1,78 +1,84 @@
-//! Notes of the shards: changes of their subscriptions and client ids, and their requests to the cluster.
+//! Handles notifications from the shards: changes of their subscriptions and client ids, and their cluster requests.
 
 use std::sync::Arc;
 
 use super::Control;
 use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT_GROUPS, RETAINED, ROUTES};
-use crate::shard::message::Note;
+use crate::shard::message::ShardNotification;
 
 impl Control {
-    pub(super) fn handle_note(&mut self, shard: usize, note: Note) {
+    pub(super) fn handle_shard_note(&mut self, shard: usize, note: ShardNotification) {
         match note {
-            Note::Route { filter, on } => {
+            ShardNotification::Route { filter, on } => {
                 if let Some((was, is)) = self.fx.own.set_route(shard, &filter, on) {
-                    self.fx.sys_filters.add(&filter, if on { 1 } else { -1 });
-                    self.node.changed(ROUTES, filter.as_bytes(), was, is);
+                    self.fx.sys_filters.adjust_count(&filter, if on { 1 } else { -1 });
+                    self.node.record_table_change(ROUTES, filter.as_bytes(), was, is);
                 }
-                self.fx.share_route(shard, filter, on);
+                self.fx.announce_shard_route(shard, filter, on);
             }
-            Note::Members { key, count } => {
-                let (was, is) = self.fx.own.set_members(shard, &key, count);
-                self.fx.sys_filters.add(&key, i64::from(is.is_some()) - i64::from(was.is_some()));
+            ShardNotification::Members { key, count } => {
+                let (was, is) = self.fx.own.set_group_members(shard, &key, count);
+                self.fx.sys_filters.adjust_count(&key, i64::from(is.is_some()) - i64::from(was.is_some()));
                 let (was, is) = (was.as_ref().map(|b| &b[..]), is.as_ref().map(|b| &b[..]));
-                self.node.changed(GROUPS, key.as_bytes(), was, is);
-                self.fx.share_members(shard, key, count);
+                self.node.record_table_change(GROUPS, key.as_bytes(), was, is);
+                self.fx.announce_group_members(shard, key, count);
             }
-            Note::Lasting { key, on } => {
-                let table = if broker::routes::shared(&key).is_some() { PERSISTENT_GROUPS } else { ROUTES };
+            ShardNotification::Lasting { key, on } => {
+                let table = if broker::routes::split_shared_filter(&key).is_some() {
+                    PERSISTENT_GROUPS
+                } else {
+                    ROUTES
+                };
                 let (was, is) = self.fx.own.set_persistent(shard, &key, on);
-                self.node.changed(table, key.as_bytes(), was, is);
+                self.node.record_table_change(table, key.as_bytes(), was, is);
             }
-            Note::Holders(change) => self.change_holders(change),
-            Note::Claim { client, stamp } => {
+            ShardNotification::Holders(change) => self.apply_route_holder_change(change),
+            ShardNotification::Claim { client, stamp } => {
                 let (was, is) = self.fx.own.set_claim(Arc::clone(&client), stamp);
                 if was != is {
                     let (was, is) = (was.map(|s| s.encode()), is.map(|s| s.encode()));
                     let (was, is) = (was.as_ref().map(|b| &b[..]), is.as_ref().map(|b| &b[..]));
-                    self.node.changed(CLIENTS, client.as_bytes(), was, is);
+                    self.node.record_table_change(CLIENTS, client.as_bytes(), was, is);
                 }
             }
-            Note::Handoff { peer, bytes } => {
+            ShardNotification::Handoff { peer, bytes } => {
                 if let Some(id) = self.fx.peers.node_at(peer) {
                     self.fx.handoffs.push(id, bytes);
                 }
             }
-            Note::Routes { extent: broker::Extent::Node, ticket } => {
+            ShardNotification::Routes { extent: broker::RouteSyncScope::Node, ticket } => {
                 self.fx.interest.answer_when_seen(shard, ticket);
             }
-            Note::Routes { extent: broker::Extent::Cluster, ticket } => {
+            ShardNotification::Routes { extent: broker::RouteSyncScope::Cluster, ticket } => {
                 self.fx.syncs.shards.push((shard, ticket));
             }
-            Note::Routes { extent: broker::Extent::Delivered, ticket } => {
+            ShardNotification::Routes { extent: broker::RouteSyncScope::Delivered, ticket } => {
                 self.fx.syncs.shards_after_delivery.push((shard, ticket));
             }
-            Note::LogRoutes { changes, ticket } => {
+            ShardNotification::LogRoutes { changes, ticket } => {
                 for change in changes {
-                    self.fx.sys_filters.change_replicated(&change);
-                    self.fx.interest.change(change);
+                    self.fx.sys_filters.apply_replicated_change(&change);
+                    self.fx.interest.queue_change(change);
                 }
                 self.fx.interest.answer_when_seen(shard, ticket);
             }
-            Note::LanesFlushed(flush) => self.lanes_flushed(flush),
-            Note::AskExclusive { client, filters, ticket } => {
-                self.ask_exclusive(shard, &client, filters, ticket);
+            ShardNotification::LanesFlushed(flush) => self.handle_lanes_flushed(flush),
+            ShardNotification::AskExclusive { client, filters, ticket } => {
+                self.request_exclusive_filters(shard, &client, filters, ticket);
             }
-            Note::GiveBack { filter, ticket } => self.release_exclusive(shard, &filter, ticket),
-            Note::Retained { topic, stamp } => {
-                self.node.written(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
+            ShardNotification::GiveBack { filter, ticket } => {
+                self.release_exclusive_filter(shard, &filter, ticket)
             }
-            Note::Alive { peer } => {
+            ShardNotification::Retained { topic, stamp } => {
+                self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
+            }
+            ShardNotification::Alive { peer } => {
                 if let Some(id) = self.fx.peers.node_at(peer) {
                     let now = self.fx.clock.cluster_now();
-                    self.node.heard(id, now);
+                    self.node.record_peer_activity(id, now);
                 }
             }
-            Note::LaneLost { peer } => self.lane_lost(shard, peer),
+            ShardNotification::LaneLost { peer } => self.reconnect_lane(shard, peer),
         }
     }
 }

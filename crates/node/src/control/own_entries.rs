@@ -1,38 +1,38 @@
-//! This node's entries of the owned tables: the subscriptions and client ids of all its shards together.
+//! The entries that this node owns in the cluster tables: the subscriptions and client ids of all its shards.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use broker::routes::GroupCount;
-use broker::sorted::Sorted;
+use broker::sorted::SortedSet;
 use cluster::{Stamp, TableId, VisitEntries};
 
 use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 
-/// Routes, shared groups and client ids of this node, in order. The keys are shared with the shards.
+/// Sorted routes, shared subscription groups and client ids of this node. The key strings are shared with the shards.
 #[derive(Default)]
 pub struct OwnEntries {
     /// Filters that each shard subscribes to. Most filters belong to one shard only, and sets of filters take a third less
     /// memory than a map from filters to shards.
-    routes: Vec<Sorted<Arc<str>>>,
+    routes: Vec<SortedSet<Arc<str>>>,
     /// Plain and shared filters of the persistent sessions of each shard.
-    persistent: Vec<Sorted<Arc<str>>>,
+    persistent: Vec<SortedSet<Arc<str>>>,
     /// Shared filter → members by shard.
     groups: BTreeMap<Arc<str>, Vec<(usize, GroupCount)>>,
-    clients: Sorted<(Arc<str>, Stamp)>,
+    clients: SortedSet<(Arc<str>, Stamp)>,
 }
 
 /// Value of an entry before and after a change; `None` if there is no entry.
-type Change<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
+type EntryChange<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
 impl OwnEntries {
     /// Adds or removes the route of a shard. Returns the change of the node's entry, if it changes.
-    pub fn set_route(&mut self, shard: usize, filter: &Arc<str>, on: bool) -> Option<Change<'static>> {
+    pub fn set_route(&mut self, shard: usize, filter: &Arc<str>, on: bool) -> Option<EntryChange<'static>> {
         if self.routes.len() <= shard {
-            self.routes.resize_with(shard + 1, Sorted::default);
+            self.routes.resize_with(shard + 1, SortedSet::default);
         }
-        let has_changed = set(&mut self.routes[shard], filter, on);
+        let has_changed = set_filter_present(&mut self.routes[shard], filter, on);
         let mut others = (0..).zip(&self.routes).filter(|(other, _)| *other != shard);
         if !has_changed || others.any(|(_, filters)| filters.get(filter.as_bytes()).is_some()) {
             return None;
@@ -41,21 +41,21 @@ impl OwnEntries {
         Some(if on { (gone, there) } else { (there, gone) })
     }
 
-    /// Notes whether a shard has persistent sessions with a plain or shared filter. Returns the change of the filter's route, or
-    /// for a shared filter that of its entry in [`PERSISTENT_GROUPS`].
-    pub fn set_persistent(&mut self, shard: usize, key: &Arc<str>, on: bool) -> Change<'static> {
+    /// Records whether a shard has persistent sessions with a plain or shared filter. Returns the change of the filter's
+    /// route or, for a shared filter, the change of its entry in [`PERSISTENT_GROUPS`].
+    pub fn set_persistent(&mut self, shard: usize, key: &Arc<str>, on: bool) -> EntryChange<'static> {
         if self.persistent.len() <= shard {
-            self.persistent.resize_with(shard + 1, Sorted::default);
+            self.persistent.resize_with(shard + 1, SortedSet::default);
         }
         let is_route = self.routes.iter().any(|filters| filters.get(key.as_bytes()).is_some());
-        let is_group = broker::routes::shared(key).is_some();
+        let is_group = broker::routes::split_shared_filter(key).is_some();
         let value = |own: &OwnEntries| match (own.route_value(key), is_group) {
             (PERSISTENT, true) => Some(&[][..]),
             (_, true) => None,
             (value, false) => is_route.then_some(value),
         };
         let was = value(self);
-        set(&mut self.persistent[shard], key, on);
+        set_filter_present(&mut self.persistent[shard], key, on);
         (was, value(self))
     }
 
@@ -68,19 +68,19 @@ impl OwnEntries {
     }
 
     /// Sets the number of members that a group has in a shard. Returns the node's count before and after.
-    pub fn set_members(
+    pub fn set_group_members(
         &mut self,
         shard: usize,
         key: &Arc<str>,
         count: GroupCount,
     ) -> (Option<[u8; 8]>, Option<[u8; 8]>) {
         let parts = self.groups.entry(Arc::clone(key)).or_default();
-        let was = sum(parts);
+        let was = total_group_count(parts);
         parts.retain(|(of, _)| *of != shard);
         if count.members > 0 {
             parts.push((shard, count));
         }
-        let is = sum(parts);
+        let is = total_group_count(parts);
         if parts.is_empty() {
             self.groups.remove(key);
         }
@@ -97,28 +97,29 @@ impl OwnEntries {
     }
 
     /// Scans a table by ascending key, starting after `after`.
-    pub fn visit(&self, table: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>) {
+    pub fn visit_table(&self, table: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>) {
         let after = after.map(|key| String::from_utf8_lossy(key).into_owned());
         let from = after.as_deref().map_or(Unbounded, Excluded);
         match table {
             ROUTES => {
-                let parts = self.routes.iter().map(|part| part.from(from.map(str::as_bytes)));
-                let _ = merge(parts).all(|key| visit(key.as_bytes(), self.route_value(key)));
+                let parts = self.routes.iter().map(|part| part.iter_from(from.map(str::as_bytes)));
+                let _ = merge_sorted(parts).all(|key| visit(key.as_bytes(), self.route_value(key)));
             }
             PERSISTENT_GROUPS => {
-                let parts = self.persistent.iter().map(|part| part.from(from.map(str::as_bytes)));
-                let mut groups = merge(parts).filter(|key| broker::routes::shared(key).is_some());
+                let parts = self.persistent.iter().map(|part| part.iter_from(from.map(str::as_bytes)));
+                let mut groups =
+                    merge_sorted(parts).filter(|key| broker::routes::split_shared_filter(key).is_some());
                 let _ = groups.all(|key| visit(key.as_bytes(), &[]));
             }
             GROUPS => {
                 let _ = self.groups.range::<str, _>((from, Unbounded)).all(|(key, parts)| {
-                    sum(parts).is_none_or(|count| visit(key.as_bytes(), &count.to_bytes()))
+                    total_group_count(parts).is_none_or(|count| visit(key.as_bytes(), &count.to_bytes()))
                 });
             }
             CLIENTS => {
                 let _ = self
                     .clients
-                    .from(from.map(str::as_bytes))
+                    .iter_from(from.map(str::as_bytes))
                     .all(|(key, stamp)| visit(key.as_bytes(), &stamp.encode()));
             }
             _ => {}
@@ -132,17 +133,17 @@ impl OwnEntries {
 
     /// All filters in order, then all shared filters in order.
     pub fn filters(&self) -> impl Iterator<Item = &Arc<str>> {
-        merge(self.routes.iter().map(|part| part.from(Unbounded))).chain(self.groups.keys())
+        merge_sorted(self.routes.iter().map(|part| part.iter_from(Unbounded))).chain(self.groups.keys())
     }
 }
 
-/// Adds or removes a filter. Returns whether that is a change.
-fn set(filters: &mut Sorted<Arc<str>>, filter: &Arc<str>, on: bool) -> bool {
+/// Adds or removes a filter. Returns whether the set has changed.
+fn set_filter_present(filters: &mut SortedSet<Arc<str>>, filter: &Arc<str>, on: bool) -> bool {
     if on { filters.replace(Arc::clone(filter)).is_none() } else { filters.take(filter.as_bytes()).is_some() }
 }
 
 /// Merges ordered lists into one, without duplicates.
-fn merge<'a, L>(lists: impl Iterator<Item = L>) -> impl Iterator<Item = &'a Arc<str>>
+fn merge_sorted<'a, L>(lists: impl Iterator<Item = L>) -> impl Iterator<Item = &'a Arc<str>>
 where
     L: Iterator<Item = &'a Arc<str>>,
 {
@@ -156,7 +157,7 @@ where
     })
 }
 
-fn sum(parts: &[(usize, GroupCount)]) -> Option<GroupCount> {
+fn total_group_count(parts: &[(usize, GroupCount)]) -> Option<GroupCount> {
     if parts.is_empty() {
         return None;
     }
@@ -189,7 +190,7 @@ mod tests {
         }
         let visited = |after: Option<&[u8]>| {
             let mut keys = Vec::new();
-            own.visit(ROUTES, after, &mut |key, _| {
+            own.visit_table(ROUTES, after, &mut |key, _| {
                 keys.push(String::from_utf8_lossy(key).into_owned());
                 true
             });
@@ -210,7 +211,7 @@ mod tests {
         assert_eq!(own.set_route(0, &"a".into(), false), Some((Some(&[][..]), None)));
         assert_eq!(own.set_persistent(0, &"$share/g/a".into(), true), (None, Some(&[][..])));
         let mut groups = Vec::new();
-        own.visit(PERSISTENT_GROUPS, None, &mut |key, _| {
+        own.visit_table(PERSISTENT_GROUPS, None, &mut |key, _| {
             groups.push(String::from_utf8_lossy(key).into_owned());
             true
         });
@@ -222,10 +223,10 @@ mod tests {
     fn the_members_of_a_group_are_the_sum_over_the_shards() {
         let mut own = OwnEntries::default();
         let count = |members| GroupCount { members, online: members };
-        assert_eq!(own.set_members(0, &"$queue/a".into(), count(2)), (None, Some(count(2).to_bytes())));
-        assert_eq!(own.set_members(1, &"$queue/a".into(), count(3)).1, Some(count(5).to_bytes()));
-        assert_eq!(own.set_members(0, &"$queue/a".into(), count(0)).1, Some(count(3).to_bytes()));
-        assert_eq!(own.set_members(1, &"$queue/a".into(), count(0)).1, None);
+        assert_eq!(own.set_group_members(0, &"$queue/a".into(), count(2)), (None, Some(count(2).to_bytes())));
+        assert_eq!(own.set_group_members(1, &"$queue/a".into(), count(3)).1, Some(count(5).to_bytes()));
+        assert_eq!(own.set_group_members(0, &"$queue/a".into(), count(0)).1, Some(count(3).to_bytes()));
+        assert_eq!(own.set_group_members(1, &"$queue/a".into(), count(0)).1, None);
         assert_eq!(own.filters().count(), 0);
     }
 }

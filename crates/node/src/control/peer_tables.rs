@@ -1,4 +1,4 @@
-//! The owned tables of other nodes, as far as the shards and the exclusive filters of this node need them.
+//! Passes the table entries that peers own (routes, client ids) to the shards and to the exclusive subscription state.
 
 use std::sync::Arc;
 
@@ -6,15 +6,15 @@ use broker::Stamp;
 use broker::routes::{Change, Destination, GroupCount};
 use cluster::{NodeId, TableId};
 
-use super::effects::NodeFx;
+use super::effects::ClusterEffects;
 use super::exclusive::ExclusiveFilters;
 use super::message::RouteOwner;
 use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
-use crate::shard::message::{PeerChange, ShardMessage, home, to_all};
+use crate::shard::message::{PeerChange, ShardMessage, home_shard_index, send_to_all_shards};
 
-impl NodeFx {
-    /// Passes on a changed entry of a peer: filters to all shards, a client id to its home shard. `None` removes the entry.
-    pub(super) fn share_peer_entry(
+impl ClusterEffects {
+    /// Forwards a changed table entry of a peer: a filter to all shards, a client id to its home shard. `None` removes it.
+    pub(super) fn forward_peer_entry(
         &mut self,
         destination: Destination,
         table: TableId,
@@ -24,26 +24,26 @@ impl NodeFx {
         match table {
             ROUTES => {
                 let Some(value) = value else {
-                    return self.interest.change(Change::Remove { destination, filter: key });
+                    return self.interest.queue_change(Change::Remove { destination, filter: key });
                 };
-                self.interest.change(Change::Add { destination, filter: Arc::clone(&key) });
+                self.interest.queue_change(Change::Add { destination, filter: Arc::clone(&key) });
                 if value == PERSISTENT {
-                    self.interest.change(Change::Persistent { destination, key, on: true });
+                    self.interest.queue_change(Change::Persistent { destination, key, on: true });
                 }
             }
             PERSISTENT_GROUPS => {
-                self.interest.change(Change::Persistent { destination, key, on: value.is_some() })
+                self.interest.queue_change(Change::Persistent { destination, key, on: value.is_some() })
             }
             GROUPS => {
                 let count = value.map(GroupCount::from_bytes).unwrap_or_default();
-                self.interest.change(Change::Members { destination, key, count });
+                self.interest.queue_change(Change::Members { destination, key, count });
             }
             EXCLUSIVE => {
                 let ExclusiveFilters { claims, effects, .. } = &mut self.exclusive;
-                claims.peer_entry(destination, &key, value, effects);
+                claims.update_peer_claim(destination, &key, value, effects);
             }
             CLIENTS => {
-                let shard = &self.shards[home(&key, self.shards.len())];
+                let shard = &self.shards[home_shard_index(&key, self.shards.len())];
                 shard.sender.send(ShardMessage::Peer(match value.and_then(Stamp::decode) {
                     Some(stamp) => PeerChange::Claim { peer: destination, client: key, stamp },
                     None => PeerChange::Release { peer: destination, client: key },
@@ -58,27 +58,27 @@ impl NodeFx {
         let Some(peer) = self.peers.remove(node) else { return };
         for table in [ROUTES, GROUPS] {
             for filter in peer.tables.keys(table) {
-                self.sys_filters.add(filter, -1);
+                self.sys_filters.adjust_count(filter, -1);
             }
         }
-        self.exclusive.claims.forget(peer.destination);
-        self.holders.forget(peer.destination);
-        self.peers.note_up();
-        self.interest.change(Change::Forget { destination: peer.destination });
-        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Forgotten(peer.destination)));
+        self.exclusive.claims.remove_peer(peer.destination);
+        self.holders.remove_peer(peer.destination);
+        self.peers.update_has_peers_flag();
+        self.interest.queue_change(Change::Forget { destination: peer.destination });
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Forgotten(peer.destination)));
     }
 
     /// Returns the keys of the shared groups of all nodes that are up.
     pub(super) fn shared_groups(&self) -> Vec<Arc<str>> {
         let own = self.own.groups().cloned();
-        own.chain(self.peers.up().flat_map(|peer| peer.tables.keys(GROUPS).cloned())).collect()
+        own.chain(self.peers.running().flat_map(|peer| peer.tables.keys(GROUPS).cloned())).collect()
     }
 
-    /// Returns the routes of all nodes that are up, in no order. There may be millions, and the links wait for this thread
-    /// meanwhile: so the filters are shared, not copied.
+    /// Returns the routes of all nodes that are up, unordered. There may be millions, and the links are not served during
+    /// this call, so the filter strings are shared instead of copied.
     pub(super) fn routes(&self) -> Vec<RouteOwner> {
         let mut all: Vec<_> = self.own.filters().map(|filter| (filter.clone(), None)).collect();
-        for peer in self.peers.up() {
+        for peer in self.peers.running() {
             let name = peer.name.clone().map(Arc::new);
             for table in [ROUTES, GROUPS] {
                 all.extend(peer.tables.keys(table).map(|filter| (filter.clone(), name.clone())));

@@ -1,4 +1,4 @@
-//! The other nodes as the shards know them: the destination of each, its data lanes, and the keys of its owned tables.
+//! State of each peer: its destination number for routing, its data lanes, and the keys of the tables that it owns.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use slab::Slab;
 
 use super::interest::InterestWriter;
 
-/// All other nodes of which this one holds tables, up or not.
+/// All peers whose tables this node has copies of, whether they are up or down.
 pub(super) struct Peers {
     by_id: HashMap<NodeId, PeerState>,
     /// The node at each destination, by the number of the destination.
@@ -21,25 +21,25 @@ pub(super) struct Peers {
     has_peers: Arc<AtomicBool>,
 }
 
-/// Another node.
+/// The control thread's state for one peer.
 pub(super) struct PeerState {
     pub(super) destination: Destination,
-    /// Its present name; `None` if it has not been up yet.
+    /// The peer's current name; `None` if the peer has not been up yet.
     pub(super) name: Option<NodeName>,
     /// True between the events `Up` and `Down`. Shards have data lanes to a peer that is up.
     pub(super) is_up: bool,
-    /// The data lane of each own shard to the peer.
+    /// The state of the data lane from each local shard to the peer.
     pub(super) lanes: Vec<LaneState>,
     /// Data lanes of the peer for which this node is making the connection.
     pub(super) connecting_back: BTreeSet<u16>,
     pub(super) tables: PeerTables,
 }
 
-/// The connection of an own data lane.
+/// The connection state of a data lane from a local shard to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LaneState {
     Connected,
-    /// Without a connection since then. The peer was last asked to make one at `asked_at`.
+    /// The lane has been disconnected since `since`. The peer was last asked to connect it at `asked_at`.
     Missing {
         since: Now,
         asked_at: Now,
@@ -57,11 +57,11 @@ impl Peers {
         Peers { by_id: HashMap::new(), destinations: Slab::new(), has_peers }
     }
 
-    /// Returns a peer. The first call for a peer gives it a destination, whose subscriptions do not count before the peer is up.
+    /// Returns the state of a peer, creating it on first use. A new peer's subscriptions are ignored until the peer is up.
     pub(super) fn entry(&mut self, node: NodeId, interest: &mut InterestWriter) -> &mut PeerState {
         self.by_id.entry(node).or_insert_with(|| {
             let destination = Destination::peer(self.destinations.insert(node) as u16);
-            interest.change(Change::Mask { destination });
+            interest.queue_change(Change::Mask { destination });
             PeerState {
                 destination,
                 name: None,
@@ -94,20 +94,20 @@ impl Peers {
     }
 
     /// The peers that are up.
-    pub(super) fn up(&self) -> impl Iterator<Item = &PeerState> {
+    pub(super) fn running(&self) -> impl Iterator<Item = &PeerState> {
         self.by_id.values().filter(|peer| peer.is_up)
     }
 
-    pub(super) fn up_mut(&mut self) -> impl Iterator<Item = (&NodeId, &mut PeerState)> {
+    pub(super) fn running_mut(&mut self) -> impl Iterator<Item = (&NodeId, &mut PeerState)> {
         self.by_id.iter_mut().filter(|(_, peer)| peer.is_up)
     }
 
-    /// Tells the shards whether any peer is up. To be called after each change of that.
-    pub(super) fn note_up(&self) {
-        self.has_peers.store(self.up().next().is_some(), Ordering::Relaxed);
+    /// Updates the flag that tells the shards whether any peer is up. Call this whenever a peer goes up or down.
+    pub(super) fn update_has_peers_flag(&self) {
+        self.has_peers.store(self.running().next().is_some(), Ordering::Relaxed);
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the spare memory that was allocated during a load peak.
     pub(super) fn shrink(&mut self) {
         self.by_id.values_mut().flat_map(|peer| peer.tables.keys.values_mut()).for_each(Shrink::shrink);
     }
@@ -117,13 +117,13 @@ impl Peers {
 #[derive(Default)]
 pub(super) struct PeerTables {
     keys: HashMap<TableId, HashSet<Arc<str>>>,
-    /// Keys that the snapshot of a table has not contained so far.
+    /// Known keys that the table snapshot being received has not contained so far.
     unconfirmed: HashMap<TableId, HashSet<Arc<str>>>,
 }
 
 impl PeerTables {
     /// Adds or removes a key. Returns the copy of the key that the shards share, and whether the key was there before.
-    pub(super) fn set(&mut self, table: TableId, key: &str, is_there: bool) -> (Arc<str>, bool) {
+    pub(super) fn set_key_present(&mut self, table: TableId, key: &str, is_there: bool) -> (Arc<str>, bool) {
         if let Some(unconfirmed) = self.unconfirmed.get_mut(&table) {
             unconfirmed.remove(key);
         }
@@ -137,7 +137,7 @@ impl PeerTables {
         (key, was_there)
     }
 
-    /// A snapshot of a table begins: each key has to be confirmed by [`PeerTables::set`].
+    /// A snapshot of a table begins: each key has to be confirmed by [`PeerTables::set_key_present`].
     pub(super) fn begin_snapshot(&mut self, table: TableId) {
         let keys = self.keys.get(&table).cloned().unwrap_or_default();
         self.unconfirmed.insert(table, keys);

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{Local, MAGIC, Peer, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, HandshakeIdentity, MAGIC, Peer};
 use cluster::{Cause, NodeName};
 use platform::Clock;
 use platform::product::VERSION;
@@ -19,19 +19,19 @@ use super::dial::{self, Dialer};
 use super::wire::AsyncWire;
 use crate::doctor::{PeerInfo, Probe, ProbeError};
 
-/// Request: version and clock. The answer is [`NodeFacts`].
+/// Probe request for the version and clock of a node. The answer is a [`ProbeAnswer`].
 const ASK_FACTS: u8 = b'h';
-/// Request: the same, after an attempt to connect to the caller.
+/// Probe request like `ASK_FACTS`, but the probed node first tries to connect back to the caller.
 const ASK_CONNECT_BACK: u8 = b'b';
 const ANSWER_BYTES_MAX: usize = 4096;
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Answer to a probe.
 #[derive(Serialize, Deserialize)]
-struct NodeFacts {
+struct ProbeAnswer {
     version: String,
     clock_ms: u64,
-    /// End of the node's certificate, in milliseconds since 1970.
+    /// Expiry time of the node's certificate, in milliseconds since 1970.
     #[serde(default)]
     certificate_until_ms: Option<u64>,
     /// Reason why the node cannot connect to the caller.
@@ -42,28 +42,34 @@ impl Dialer {
     /// Returns the identity of the node that runs under that name now.
     ///
     /// # Errors
-    /// No such node answers.
+    /// Fails if no node with that name answers.
     pub async fn identify(&self, name: NodeName) -> Result<Peer, Cause> {
-        let peer = self.dial(name.clone(), Purpose::Probe).await?.peer;
+        let peer = self.dial(name.clone(), ConnectionPurpose::Probe).await?.peer;
         if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
     }
 
-    /// Sends one query to the node at an address. Returns its name with the answer.
-    async fn ask(&self, address: SocketAddr, name: &str, query: u8) -> Result<(String, NodeFacts), Cause> {
+    /// Sends one probe request to the node at an address. Returns the node's name and its answer.
+    async fn send_probe(
+        &self,
+        address: SocketAddr,
+        name: &str,
+        query: u8,
+    ) -> Result<(String, ProbeAnswer), Cause> {
         let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
-        let PeerConnection { peer, wire, rest } = self.dial_address(address, name, Purpose::Probe).await?;
+        let PeerConnection { peer, wire, rest } =
+            self.dial_address(address, name, ConnectionPurpose::Probe).await?;
         let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
         let answer = tokio::time::timeout(ANSWER_LIMIT, async {
-            write(&mut wire, &[query]).await?;
-            read(&mut wire, rest).await
+            write_and_flush(&mut wire, &[query]).await?;
+            read_to_end(&mut wire, rest).await
         });
         let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
         let facts = serde_json::from_slice(&answer).map_err(|_| Cause::IncompatibleVersion)?;
         Ok((peer.name.to_string(), facts))
     }
 
-    /// Finds out more about a failed probe.
-    async fn explain(&self, cause: Cause, address: SocketAddr) -> ProbeError {
+    /// Diagnoses why a probe has failed, for example because only one side uses TLS.
+    async fn diagnose_probe_failure(&self, cause: Cause, address: SocketAddr) -> ProbeError {
         match cause {
             Cause::BadCookie => ProbeError::Cookie,
             Cause::IncompatibleVersion => ProbeError::Version(0..=0),
@@ -72,7 +78,7 @@ impl Dialer {
                 // The node may answer a connection of the other kind: without TLS if this node uses it, and with TLS if not.
                 let encrypted = self.bus.tls.is_some();
                 let greeting = if encrypted { invalid_hello() } else { tls_hello().unwrap_or_default() };
-                match first_bytes(address, &greeting).await {
+                match first_response_bytes(address, &greeting).await {
                     Some(bytes) if encrypted && bytes.starts_with(&MAGIC) => ProbeError::OnlyWeUseTls,
                     // A TLS record of the type alert or handshake.
                     Some([0x15 | 0x16, 3, ..]) if !encrypted => ProbeError::OnlyPeerUsesTls,
@@ -90,9 +96,9 @@ impl Dialer {
 impl Probe for Dialer {
     async fn handshake(&self, address: SocketAddr, name: &str) -> Result<PeerInfo, ProbeError> {
         let before = Clock::epoch().0;
-        let (is, facts) = match self.ask(address, name, ASK_FACTS).await {
+        let (is, facts) = match self.send_probe(address, name, ASK_FACTS).await {
             Ok(answer) => answer,
-            Err(cause) => return Err(self.explain(cause, address).await),
+            Err(cause) => return Err(self.diagnose_probe_failure(cause, address).await),
         };
         if is != name {
             return Err(ProbeError::Name(is));
@@ -108,19 +114,19 @@ impl Probe for Dialer {
     }
 
     async fn connect_back(&self, address: SocketAddr, name: &str) -> Result<(), String> {
-        match self.ask(address, name, ASK_CONNECT_BACK).await {
-            Ok((_, NodeFacts { trouble: None, .. })) => Ok(()),
-            Ok((_, NodeFacts { trouble: Some(trouble), .. })) => Err(trouble),
+        match self.send_probe(address, name, ASK_CONNECT_BACK).await {
+            Ok((_, ProbeAnswer { trouble: None, .. })) => Ok(()),
+            Ok((_, ProbeAnswer { trouble: Some(trouble), .. })) => Err(trouble),
             Err(cause) => Err(cause.word().to_owned()),
         }
     }
 }
 
 /// Answers the request of a probe.
-pub(super) async fn serve(
+pub(super) async fn answer_probe(
     connection: PeerConnection,
     settings: BusSettings,
-    local: Local,
+    local: HandshakeIdentity,
     clock: Arc<Clock>,
 ) {
     let PeerConnection { peer: caller, wire, rest } = connection;
@@ -141,29 +147,29 @@ pub(super) async fn serve(
         } else {
             None
         };
-        let facts = NodeFacts {
+        let facts = ProbeAnswer {
             version: VERSION.into(),
             clock_ms: Clock::epoch().0,
             certificate_until_ms: settings.certificate().map(|certificate| certificate.not_after),
             trouble,
         };
-        write(&mut wire, &serde_json::to_vec(&facts).unwrap_or_default()).await
+        write_and_flush(&mut wire, &serde_json::to_vec(&facts).unwrap_or_default()).await
     });
-    // The caller has its own time limit, and reports a missing answer itself.
+    // Ignore errors: the caller has its own timeout and reports a missing answer itself.
     let _ = served.await;
 }
 
 /// Connects to the caller of a probe.
 ///
 /// # Errors
-/// The reason why that is not possible, for operators.
+/// Returns the reason why the connection failed, for operators.
 async fn connect_back(
     caller: &Peer,
     settings: &BusSettings,
-    local: Local,
+    local: HandshakeIdentity,
     clock: &Clock,
 ) -> Result<(), String> {
-    let dialled = dial::dial(settings, local, caller.name.clone(), Purpose::Probe, clock).await;
+    let dialled = dial::dial(settings, local, caller.name.clone(), ConnectionPurpose::Probe, clock).await;
     let peer = dialled.map_err(|cause| cause.word().to_owned())?.peer;
     if peer.name != caller.name {
         return Err(format!("{} answers in its place", peer.name));
@@ -175,7 +181,7 @@ async fn connect_back(
 }
 
 /// Sends a greeting to an address. Returns the first bytes of the answer, or `None` if there is no answer within a second.
-async fn first_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
+async fn first_response_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
     let asking = async {
         let mut tcp = tokio::net::TcpStream::connect(address).await.ok()?;
         tcp.write_all(greeting).await.ok()?;
@@ -195,7 +201,7 @@ async fn first_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
 /// Returns the ClientHello of a TLS connection.
 fn tls_hello() -> Option<Vec<u8>> {
     let no_authorities = rustls::RootCertStore::empty();
-    let config = rustls::ClientConfig::builder_with_provider(net::tls::provider())
+    let config = rustls::ClientConfig::builder_with_provider(net::tls::crypto_provider())
         .with_safe_default_protocol_versions()
         .ok()?
         .with_root_certificates(no_authorities)
@@ -206,15 +212,15 @@ fn tls_hello() -> Option<Vec<u8>> {
     Some(hello)
 }
 
-/// Returns a handshake message that a node without TLS refuses with a message of its own.
+/// Returns an invalid cluster handshake message, to which a node without TLS replies with a recognizable refusal.
 fn invalid_hello() -> Vec<u8> {
     [&MAGIC[..], &[0, 1, 1]].concat()
 }
 
-async fn write(wire: &mut AsyncWire, mut bytes: &[u8]) -> io::Result<()> {
+async fn write_and_flush(wire: &mut AsyncWire, mut bytes: &[u8]) -> io::Result<()> {
     loop {
         if bytes.is_empty() {
-            if wire.try_push()? {
+            if wire.try_flush()? {
                 return Ok(());
             }
         } else {
@@ -232,7 +238,7 @@ async fn write(wire: &mut AsyncWire, mut bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Reads until the other side closes the connection. `all` are the bytes that were read already.
-async fn read(wire: &mut AsyncWire, mut all: Vec<u8>) -> io::Result<Vec<u8>> {
+async fn read_to_end(wire: &mut AsyncWire, mut all: Vec<u8>) -> io::Result<Vec<u8>> {
     let mut buffer = [0; 1024];
     loop {
         match wire.try_read(&mut buffer) {

@@ -1,9 +1,9 @@
-//! The latest events of the cluster, for operators who look after something has happened.
+//! The most recent cluster events, kept so that operators can investigate an incident afterwards.
 
 use std::collections::VecDeque;
 
 use cluster::member::State;
-use cluster::{DownReason, Event, NodeName, Wipe};
+use cluster::{DownReason, Event, NodeName, WipeReason};
 
 use crate::status::ClusterEvent;
 
@@ -14,8 +14,8 @@ const EVENTS_MAX: usize = 100;
 pub(super) struct RecentEvents(VecDeque<ClusterEvent>);
 
 impl RecentEvents {
-    /// Notes an event, if it is one for operators. `own` is the name of this node.
-    pub(super) fn note(&mut self, event: &Event, own: &NodeName, at: u64) {
+    /// Records an event if it is relevant to operators. `own` is the name of this node.
+    pub(super) fn record_event(&mut self, event: &Event, own: &NodeName, at: u64) {
         let (node, word, text) = match event {
             Event::Joined { name, .. } => (name, "joined", format!("{name} has become a member.")),
             Event::Renamed { name, was, .. } => (name, "renamed", format!("{was} is now called {name}.")),
@@ -59,12 +59,14 @@ impl RecentEvents {
         self.push(ClusterEvent { at, node: node.to_string(), event: word.to_owned(), text });
     }
 
-    /// Notes that this node joins or leaves a cluster.
-    pub(super) fn note_wipe(&mut self, why: &Wipe, own: &NodeName, at: u64) {
+    /// Records that this node joins or leaves a cluster.
+    pub(super) fn record_join_or_leave(&mut self, why: &WipeReason, own: &NodeName, at: u64) {
         let (word, text) = match why {
-            Wipe::Join(name) => ("joined", format!("{own} joins the cluster of {name}.")),
-            Wipe::Leave => ("left", format!("{own} leaves its cluster.")),
-            Wipe::ForcedOut { by } => ("left", format!("{own} was removed from its cluster, says {by}.")),
+            WipeReason::Join(name) => ("joined", format!("{own} joins the cluster of {name}.")),
+            WipeReason::Leave => ("left", format!("{own} leaves its cluster.")),
+            WipeReason::ForcedOut { by } => {
+                ("left", format!("{own} was removed from its cluster, says {by}."))
+            }
         };
         self.push(ClusterEvent { at, node: own.to_string(), event: word.to_owned(), text });
     }
@@ -91,13 +93,13 @@ mod tests {
         let name = |text| NodeName::parse(text).expect("a name");
         let (own, id) = (name("a@h"), cluster::NodeId([1; 16]));
         for number in 0..150 {
-            recent.note(&Event::Joined { id, name: name("b@h") }, &own, number);
-            recent.note(&Event::Identity, &own, number);
+            recent.record_event(&Event::Joined { id, name: name("b@h") }, &own, number);
+            recent.record_event(&Event::Identity, &own, number);
         }
         let left = Event::Left { id, name: name("b@h"), how: State::Cleaned, by_command: false };
-        recent.note(&Event::Down { id, name: name("b@h"), how: DownReason::Left }, &own, 200);
-        recent.note(&left, &own, 200);
-        recent.note_wipe(&Wipe::Leave, &own, 201);
+        recent.record_event(&Event::Down { id, name: name("b@h"), how: DownReason::Left }, &own, 200);
+        recent.record_event(&left, &own, 200);
+        recent.record_join_or_leave(&WipeReason::Leave, &own, 201);
         let all = recent.latest_first();
         assert_eq!(all.len(), EVENTS_MAX);
         let words: Vec<(u64, &str)> = all.iter().map(|event| (event.at, &*event.event)).take(3).collect();

@@ -1,8 +1,8 @@
-//! Tells the replica of the sessions who this node is, and how the others stand.
+//! Tells the session replica the identity of this node and the status of the other members.
 
 use std::collections::HashSet;
 
-use broker::replicated::standings;
+use broker::replicated::member_standings;
 use cluster::NodeId;
 use cluster::bus::handshake::Peer;
 use cluster::member::State;
@@ -10,19 +10,19 @@ use consensus::NodeKey;
 
 use super::Control;
 use super::wire_ids::{ACCESS, CAN_REPLICATE};
-use crate::replica::{Other, ReplicaMessage, View};
+use crate::replica::{ClusterView, OtherNode, ReplicaMessage};
 use crate::shard::message::ShardMessage;
 
 #[derive(Default)]
-pub(super) struct ReplicaView {
-    /// `None` while the node changes its cluster.
-    told: Option<View>,
-    /// Nodes whose last link was that of a version without replicated sessions.
+pub(super) struct ReplicaMembershipView {
+    /// The view that was last sent to the replica. `None` while the node joins or leaves a cluster.
+    told: Option<ClusterView>,
+    /// Peers that, as of their last connection, run a release without replicated sessions.
     old: HashSet<NodeId>,
 }
 
-impl ReplicaView {
-    pub fn note_link(&mut self, peer: &Peer) {
+impl ReplicaMembershipView {
+    pub fn record_peer_capabilities(&mut self, peer: &Peer) {
         if peer.capabilities & CAN_REPLICATE == 0 {
             self.old.insert(peer.id)
         } else {
@@ -32,10 +32,10 @@ impl ReplicaView {
 }
 
 impl Control {
-    /// `may_differ`: the members may have changed.
+    /// Sends the current membership to the session replica if it has changed. `may_differ`: the members may have changed.
     pub(super) fn update_replica_view(&mut self, may_differ: bool) {
-        let ReplicaView { told, old } = &mut self.replica_view;
-        // A node that joins must not take itself for a cluster of one.
+        let ReplicaMembershipView { told, old } = &mut self.replica_view;
+        // Send no view during a join: the replica must not conclude that this node is a single-node cluster.
         if self.node.awaits_map(ACCESS) {
             *told = None;
             return;
@@ -44,15 +44,15 @@ impl Control {
             return;
         }
         let identity = self.node.identity();
-        let others = standings(&self.node).map(|(member, standing)| Other {
-            key: NodeKey::of(member.id.0),
+        let others = member_standings(&self.node).map(|(member, standing)| OtherNode {
+            key: NodeKey::from_uuid(member.id.0),
             name: member.name.to_string(),
             standing,
             destination: self.fx.peers.get_mut(member.id).map(|peer| peer.destination),
             is_old: member.state == State::Member && old.contains(&member.id),
         });
-        let (own, name) = (NodeKey::of(identity.id.0), identity.name.to_string());
-        let view = View { own, name, incarnation: identity.incarnation, others: others.collect() };
+        let (own, name) = (NodeKey::from_uuid(identity.id.0), identity.name.to_string());
+        let view = ClusterView { own, name, incarnation: identity.incarnation, others: others.collect() };
         if told.as_ref() != Some(&view) {
             let view = Box::new(told.insert(view).clone());
             self.fx.shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::View(view)));

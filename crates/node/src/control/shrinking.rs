@@ -1,18 +1,19 @@
-//! The control thread gives up the memory of a peak. [`crate::reclaim`] decides when.
+//! Frees the memory that the control thread allocated during a load peak. [`crate::reclaim`] decides when.
 
 use platform::allocator::{release_free_memory, release_free_memory_of_libc, release_gaps};
 
 use super::Control;
-use crate::shard::message::{Pools, ShardCommand};
+use crate::shard::message::{BufferPoolPolicy, ShardCommand};
 
 impl Control {
-    pub(super) fn shrink(&mut self, pools: Pools) {
+    pub(super) fn release_spare_memory(&mut self, pools: BufferPoolPolicy) {
         self.node.shrink();
         self.fx.interest.shrink();
         self.fx.peers.shrink();
-        // The first thread to do this returns the free pages of all threads. That takes time, so the shards come afterwards.
+        // The first caller returns the free pages of all threads to the OS. That is slow, so do it here, before the shards
+        // do.
         release_free_memory();
-        if pools == Pools::Free {
+        if pools == BufferPoolPolicy::Free {
             release_gaps();
         }
         release_free_memory_of_libc();

@@ -12,45 +12,45 @@ use super::Control;
 use super::exclusive::AnsweredRound;
 use super::wire_ids::REQUEST_SYNC;
 use crate::shard::message::ShardMessage;
-use crate::shard::message::to_all;
+use crate::shard::message::send_to_all_shards;
 
-/// Time limit of a sync. A SUBSCRIBE, a CONNECT and a session that has moved wait at most so long for other nodes.
+/// Timeout of a sync with the peers. A SUBSCRIBE, a CONNECT or a moved session waits at most this long for other nodes.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Most requests of peers that wait at a time.
+/// Maximum number of pending sync requests from peers.
 const REQUESTS_MAX: usize = 10_000;
 
 /// Callers of this node that wait for a sync.
 pub(super) enum SyncWaiter {
-    /// Shards whose routes or claims all peers have to know.
+    /// Shards that wait until all peers know their routes or client id claims.
     Shards(Vec<(usize, Ticket)>),
-    /// The same, and messages that peers have sent by earlier routes have to arrive.
+    /// Like `Shards`, but the messages that peers have sent using the earlier routes must also have arrived.
     ShardsAfterDelivery(Vec<(usize, Ticket)>),
     /// A round of requests about exclusive filters.
     Exclusive(RoundId),
 }
 
-/// Syncs and flushes under way.
+/// Syncs with peers and flushes of data lanes that are in progress.
 #[derive(Default)]
 pub(super) struct PendingSyncs {
-    /// Shards that have asked for a sync in this turn. One sync serves all of them.
+    /// Shards that have requested a sync in this loop iteration. One sync serves all of them.
     pub(super) shards: Vec<(usize, Ticket)>,
-    /// The same for [`SyncWaiter::ShardsAfterDelivery`].
+    /// Like `shards`, for syncs of the kind [`SyncWaiter::ShardsAfterDelivery`].
     pub(super) shards_after_delivery: Vec<(usize, Ticket)>,
     /// Number of the latest sync or flush.
     serial: u64,
-    syncs: HashMap<u64, Sync>,
+    syncs: HashMap<u64, OutgoingSync>,
     /// Requests to peers, each with the number of its sync.
     requests: HashMap<RequestId, (u64, NodeId)>,
     /// Syncs that every peer has answered, or failed to answer.
-    answered: Vec<Sync>,
-    /// Requests of peers.
+    answered: Vec<OutgoingSync>,
+    /// Sync requests from peers that are not answered yet.
     incoming: Vec<IncomingSync>,
     /// Flushes, each with the number of shards that have not finished it.
     flushes: HashMap<u64, (usize, FlushWaiter)>,
 }
 
 /// A sync of this node with all peers.
-struct Sync {
+struct OutgoingSync {
     waiter: SyncWaiter,
     deadline: u64,
     /// Number of peers without an answer so far.
@@ -66,32 +66,33 @@ struct IncomingSync {
     request: IncomingRequest,
     /// The peer's changes up to this sequence number have to be visible to every shard.
     sequence: u64,
-    /// True if the messages that this node's shards have sent by earlier routes have to arrive as well.
+    /// True if the answer must also wait until messages that the local shards sent using earlier routes have arrived.
     after_delivery: bool,
-    /// The edition of the routes that contains the changes, once they are here.
+    /// The edition of the routing table that contains the peer's changes; `None` until the changes have arrived.
     edition: Option<u64>,
 }
 
-/// Receiver of the end of a flush: peers have received all frames that the shards had sent on their data lanes.
+/// The party that waits for a flush, that is, until peers have received all frames sent so far on the data lanes.
 pub(super) enum FlushWaiter {
-    /// The request of a peer.
+    /// A peer that waits for the answer to its sync request.
     Peer(IncomingRequest),
-    /// Shards of this node.
+    /// Local shards that wait for their tickets to be acknowledged.
     Shards(Vec<(usize, Ticket)>),
 }
 
 impl PendingSyncs {
-    /// Takes the answer to a request, or the reason why there is none. Returns `false` if the request is not a sync.
+    /// Handles the answer to a request, or its failure. Returns `false` if the request is not a sync request.
     pub(super) fn receive_answer(&mut self, request: RequestId, answer: Result<&[u8], Cause>) -> bool {
         let Some((sync, peer)) = self.requests.remove(&request) else { return false };
-        self.note_answer(sync, peer, answer);
+        self.record_answer(sync, peer, answer);
         true
     }
 
-    fn note_answer(&mut self, number: u64, peer: NodeId, answer: Result<&[u8], Cause>) {
+    fn record_answer(&mut self, number: u64, peer: NodeId, answer: Result<&[u8], Cause>) {
         let Some(sync) = self.syncs.get_mut(&number) else { return };
         match answer {
-            // The first releases answer without a sequence number. They have no exclusive filters, for which it is needed.
+            // Old releases send no sequence number. Only exclusive filters need the number, and those releases do not have
+            // them.
             Ok(body) => sync.sequences.push((peer, body.try_into().map_or(0, u64::from_be_bytes))),
             Err(_) => sync.silent.push(peer),
         }
@@ -101,10 +102,10 @@ impl PendingSyncs {
         }
     }
 
-    /// Takes the request of a peer.
-    pub(super) fn receive(&mut self, request: IncomingRequest, body: &[u8]) {
+    /// Queues a sync request from a peer.
+    pub(super) fn queue_peer_request(&mut self, request: IncomingRequest, body: &[u8]) {
         let (sequence, rest) = body.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
-        // The sender of the oldest request has reached its time limit long ago.
+        // If the queue is full, drop the oldest request: its sender has timed out long ago.
         if self.incoming.len() >= REQUESTS_MAX {
             self.incoming.remove(0);
         }
@@ -117,13 +118,13 @@ impl PendingSyncs {
         });
     }
 
-    /// True if a peer waits for changes that are here and that some shard does not see yet.
-    pub(super) fn has_unseen(&self) -> bool {
+    /// True if a peer's sync request waits for changes that have arrived but that some shard does not see yet.
+    pub(super) fn is_waiting_for_shards(&self) -> bool {
         self.incoming.iter().any(|incoming| incoming.edition.is_some())
     }
 
-    /// A shard has finished a flush. Returns the waiter if it was the last shard.
-    fn note_flushed(&mut self, flush: u64) -> Option<FlushWaiter> {
+    /// Records that one shard has finished a flush. Returns the waiter if this was the last shard.
+    fn record_shard_flushed(&mut self, flush: u64) -> Option<FlushWaiter> {
         let (unfinished, _) = self.flushes.get_mut(&flush)?;
         *unfinished -= 1;
         if *unfinished == 0 { self.flushes.remove(&flush).map(|(_, waiter)| waiter) } else { None }
@@ -131,8 +132,8 @@ impl PendingSyncs {
 }
 
 impl Control {
-    /// Starts the syncs that shards have asked for in this turn.
-    pub(super) fn sync_shards(&mut self) {
+    /// Starts the syncs that shards have requested in this loop iteration.
+    pub(super) fn start_requested_syncs(&mut self) {
         let shards = std::mem::take(&mut self.fx.syncs.shards);
         if !shards.is_empty() {
             self.sync_peers(SyncWaiter::Shards(shards));
@@ -146,7 +147,7 @@ impl Control {
     /// Starts a sync with every running peer.
     pub(super) fn sync_peers(&mut self, waiter: SyncWaiter) {
         let now = self.fx.clock.cluster_now();
-        // Sends the changes, so that the request arrives after them.
+        // Send the pending table changes first, so that the sync request arrives after them.
         self.node.expire(now, &mut self.fx);
         let own = self.node.identity().id;
         let peers: Vec<NodeId> =
@@ -156,8 +157,13 @@ impl Control {
             query.push(1);
         }
         let deadline = now.at + LIMIT.as_millis() as u64;
-        let sync =
-            Sync { waiter, deadline, unanswered: peers.len(), sequences: Vec::new(), silent: Vec::new() };
+        let sync = OutgoingSync {
+            waiter,
+            deadline,
+            unanswered: peers.len(),
+            sequences: Vec::new(),
+            silent: Vec::new(),
+        };
         if peers.is_empty() {
             return self.fx.syncs.answered.push(sync);
         }
@@ -167,16 +173,18 @@ impl Control {
         for peer in peers {
             match self.node.request(peer, REQUEST_SYNC, &query, LIMIT, now) {
                 Ok(request) => drop(self.fx.syncs.requests.insert(request, (number, peer))),
-                Err(cause) => self.fx.syncs.note_answer(number, peer, Err(cause)),
+                Err(cause) => self.fx.syncs.record_answer(number, peer, Err(cause)),
             }
         }
     }
 
     /// Ends the syncs that every peer has answered.
     pub(super) fn finish_syncs(&mut self) {
-        for Sync { waiter, deadline, sequences, silent, .. } in std::mem::take(&mut self.fx.syncs.answered) {
+        for OutgoingSync { waiter, deadline, sequences, silent, .. } in
+            std::mem::take(&mut self.fx.syncs.answered)
+        {
             match waiter {
-                SyncWaiter::Shards(tickets) => self.answer_shards(tickets),
+                SyncWaiter::Shards(tickets) => self.answer_shard_syncs(tickets),
                 SyncWaiter::ShardsAfterDelivery(tickets) => self.flush_lanes(FlushWaiter::Shards(tickets)),
                 SyncWaiter::Exclusive(round) => {
                     self.fx.exclusive.answered.push(AnsweredRound { round, sequences, silent, deadline });
@@ -185,9 +193,9 @@ impl Control {
         }
     }
 
-    /// Answers the peers whose changes every shard sees.
+    /// Answers the sync requests of peers whose changes are now visible to every shard.
     pub(super) fn answer_peer_syncs(&mut self) {
-        let (latest, seen) = (self.fx.interest.latest(), self.fx.interest.seen());
+        let (latest, seen) = (self.fx.interest.latest_edition(), self.fx.interest.edition_seen_by_all());
         let node = &self.node;
         let is_visible = |incoming: &mut IncomingSync| {
             if node.held_sequence(incoming.request.from).is_some_and(|held| held >= incoming.sequence) {
@@ -200,7 +208,7 @@ impl Control {
             if after_delivery {
                 self.flush_lanes(FlushWaiter::Peer(request));
             } else {
-                self.answer_peer(request);
+                self.answer_peer_sync(request);
             }
         }
     }
@@ -210,25 +218,25 @@ impl Control {
         self.fx.syncs.serial += 1;
         let flush = self.fx.syncs.serial;
         self.fx.syncs.flushes.insert(flush, (self.fx.shards.len(), waiter));
-        to_all(&self.fx.shards, || ShardMessage::AwaitFlush(flush));
+        send_to_all_shards(&self.fx.shards, || ShardMessage::AwaitFlush(flush));
     }
 
-    /// A shard reports the end of a flush.
-    pub(super) fn lanes_flushed(&mut self, flush: u64) {
-        match self.fx.syncs.note_flushed(flush) {
-            Some(FlushWaiter::Peer(request)) => self.answer_peer(request),
-            Some(FlushWaiter::Shards(tickets)) => self.answer_shards(tickets),
+    /// Handles a shard's report that it has finished a flush.
+    pub(super) fn handle_lanes_flushed(&mut self, flush: u64) {
+        match self.fx.syncs.record_shard_flushed(flush) {
+            Some(FlushWaiter::Peer(request)) => self.answer_peer_sync(request),
+            Some(FlushWaiter::Shards(tickets)) => self.answer_shard_syncs(tickets),
             None => {}
         }
     }
 
-    fn answer_peer(&mut self, request: IncomingRequest) {
+    fn answer_peer_sync(&mut self, request: IncomingRequest) {
         let own = self.node.own_sequence().to_be_bytes();
         self.node.respond(request, Ok(&own));
     }
 
     /// Answers shards once every shard sees the changes that have arrived from the peers.
-    fn answer_shards(&mut self, tickets: Vec<(usize, Ticket)>) {
+    fn answer_shard_syncs(&mut self, tickets: Vec<(usize, Ticket)>) {
         for (shard, ticket) in tickets {
             self.fx.interest.answer_when_seen(shard, ticket);
         }
@@ -244,7 +252,8 @@ mod tests {
         let [a, b, c] = [1, 2, 3].map(|n| NodeId([n; 16]));
         let mut pending = PendingSyncs::default();
         let waiter = SyncWaiter::Exclusive(RoundId(1));
-        let sync = Sync { waiter, deadline: 9, unanswered: 3, sequences: Vec::new(), silent: Vec::new() };
+        let sync =
+            OutgoingSync { waiter, deadline: 9, unanswered: 3, sequences: Vec::new(), silent: Vec::new() };
         pending.syncs.insert(7, sync);
         pending.requests.extend([(RequestId(1), (7, a)), (RequestId(2), (7, b))]);
         assert!(pending.receive_answer(RequestId(1), Ok(&5u64.to_be_bytes())));
@@ -252,7 +261,7 @@ mod tests {
         assert!(!pending.receive_answer(RequestId(3), Ok(&[])), "not a sync");
         assert!(pending.answered.is_empty());
         // The link to the third peer has no capacity for the request.
-        pending.note_answer(7, c, Err(Cause::NoCapacity));
+        pending.record_answer(7, c, Err(Cause::NoCapacity));
         let sync = &pending.answered[0];
         assert_eq!((sync.sequences.as_slice(), sync.silent.as_slice()), (&[(a, 5), (b, 0)][..], &[c][..]));
         assert!(pending.syncs.is_empty() && pending.requests.is_empty());
@@ -263,7 +272,7 @@ mod tests {
         let mut pending = PendingSyncs::default();
         let from = NodeId([1; 16]);
         for number in 0..REQUESTS_MAX as u64 + 5 {
-            pending.receive(IncomingRequest { from, number }, &number.to_be_bytes());
+            pending.queue_peer_request(IncomingRequest { from, number }, &number.to_be_bytes());
         }
         assert_eq!((pending.incoming.len(), pending.incoming[0].sequence), (REQUESTS_MAX, 5));
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::{Discovery, Wipe};
+use cluster::{DiscoveryMode, WipeReason};
 use mqtt::Now;
 use tokio::sync::oneshot;
 
@@ -16,43 +16,43 @@ use crate::events::NodeEvent;
 use crate::replica::{self, ReplicaMessage};
 use crate::shard::message::ShardCommand;
 
-/// Pause before a failed copy is tried again.
+/// Delay before a failed backup is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval of the log lines while the disk delays the deletion.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
 
-/// The rules of the cluster that this node has joined last. Without them it would acknowledge messages that no sink gets.
+/// State of the rule engine's rules after a join. Until they run, the node would acknowledge messages that no sink gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum JoinedRules {
+pub(super) enum RulesAfterJoin {
     Missing,
     Arrived(Now),
     Running,
 }
 
 /// Describes for the log file how a node that is out of its cluster can return.
-fn next_step(discovery: Discovery, discovers: bool) -> &'static str {
+fn rejoin_hint(discovery: DiscoveryMode, discovers: bool) -> &'static str {
     match discovery {
         _ if !discovers => "It stays out until `emqx_ctl cluster join`",
-        Discovery::On => {
+        DiscoveryMode::On => {
             "Automatic discovery joins it again as a new member; `emqx_ctl cluster discovery off` prevents that"
         }
-        Discovery::OffUntilStart => {
+        DiscoveryMode::OffUntilStart => {
             "It stays out until its next start, or `emqx_ctl cluster discovery on`; `emqx_ctl cluster discovery off` keeps it out \
              for good"
         }
-        Discovery::Off => "It stays out until `emqx_ctl cluster discovery on`, or a join",
+        DiscoveryMode::Off => "It stays out until `emqx_ctl cluster discovery on`, or a join",
     }
 }
 
-fn log(why: &Wipe, next: &str) {
+fn log_wipe_reason(why: &WipeReason, next: &str) {
     match why {
-        Wipe::Join(name) => {
+        WipeReason::Join(name) => {
             tracing::warn!(node = %name, "this node joins a cluster; its data is moved aside, to data/backup");
         }
-        Wipe::Leave => {
+        WipeReason::Leave => {
             tracing::warn!("this node leaves its cluster; its data is moved aside, to data/backup. {next}");
         }
-        Wipe::ForcedOut { by } => tracing::warn!(
+        WipeReason::ForcedOut { by } => tracing::warn!(
             %by,
             "this node was removed from its cluster; its data is moved aside, to data/backup. {next}"
         ),
@@ -60,74 +60,74 @@ fn log(why: &Wipe, next: &str) {
 }
 
 impl Control {
-    /// Refuses clients while this node waits for a join, and from a wipe until the users and bans of the new cluster are known, and its
-    /// rules run.
-    pub(super) fn open_or_close(&mut self) {
-        let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.vacancy().is_some());
+    /// Decides whether clients are admitted. They are refused while this node waits for a join, and after a wipe until the
+    /// users and bans of the new cluster have arrived and its rules are running.
+    pub(super) fn update_client_admission(&mut self) {
+        let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.replaced_member().is_some());
         if self.node.awaits_map(ACCESS) {
-            self.joined_rules = JoinedRules::Missing;
+            self.joined_rules = RulesAfterJoin::Missing;
         } else if self.node.members().nth(1).is_none() {
-            self.joined_rules = JoinedRules::Running;
-        } else if self.joined_rules == JoinedRules::Missing {
-            self.joined_rules = JoinedRules::Arrived(self.fx.clock.now());
+            self.joined_rules = RulesAfterJoin::Running;
+        } else if self.joined_rules == RulesAfterJoin::Missing {
+            self.joined_rules = RulesAfterJoin::Arrived(self.fx.clock.now());
             self.fx.watchers.notify(NodeEvent::RulesChanged);
         }
-        let is_closed = self.waits_for_join || self.joined_rules != JoinedRules::Running;
+        let is_closed = self.waits_for_join || self.joined_rules != RulesAfterJoin::Running;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);
         if self.waits_for_join && !has_waited {
             self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));
             self.discovery.start_round();
         }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
-            self.fx.data.registrations.go_on_alone();
+            self.fx.data.registrations.restore_installation_marker();
             self.fx.watchers.notify(NodeEvent::LeftCluster);
         }
         self.fx.data.registrations.set_awaited(self.node.awaits_map(REGISTRATIONS));
     }
 
     pub(super) fn rules_arrived_at(&self) -> Option<Now> {
-        if let JoinedRules::Arrived(at) = self.joined_rules { Some(at) } else { None }
+        if let RulesAfterJoin::Arrived(at) = self.joined_rules { Some(at) } else { None }
     }
 
-    /// The time tells the rules of this join from those of an earlier one.
-    pub(super) fn note_rules_run(&mut self, arrived_at: Now) {
-        if self.joined_rules == JoinedRules::Arrived(arrived_at) {
-            self.joined_rules = JoinedRules::Running;
-            self.open_or_close();
+    /// Records that the rules are running. `arrived_at` distinguishes the rules of this join from those of an earlier join.
+    pub(super) fn record_rules_running(&mut self, arrived_at: Now) {
+        if self.joined_rules == RulesAfterJoin::Arrived(arrived_at) {
+            self.joined_rules = RulesAfterJoin::Running;
+            self.update_client_admission();
         }
     }
 
-    /// Ends all clients and sessions, moves the data aside, and then lets the cluster machine go on.
-    pub(super) fn begin_wipe(&mut self, why: Wipe) {
-        log(&why, next_step(self.node.discovery(), self.discovers));
+    /// Ends all clients and sessions, backs up and deletes the data, and then resumes the cluster state machine.
+    pub(super) fn begin_wipe(&mut self, why: WipeReason) {
+        log_wipe_reason(&why, rejoin_hint(self.node.discovery(), self.discovers));
         // The sessions of a node that leaves stay with its cluster.
-        let import = matches!(why, Wipe::Join(_)).then(consensus::Fork::default);
+        let import = matches!(why, WipeReason::Join(_)).then(consensus::Fork::default);
         let shards = self.fx.shards.clone();
         let control = ControlHandle { sender: self.fx.control.clone() };
         tokio::task::spawn_local(async move {
             for shard in &shards {
                 let _ = shard.ask(ShardCommand::Wipe).await;
             }
-            // The notes that the wipe has caused arrive before the answer to this command.
+            // The barrier ensures that all notifications caused by the wipe reach the control thread before the next step.
             for shard in &shards {
                 let _ = shard.ask(ShardCommand::Barrier).await;
             }
             let Some(mut deleted) = move_data_aside(&control, &why).await else { return };
-            // Sync the deletion first: after a crash old data must not return under the new identity.
+            // Wait until the deletion is on disk: after a crash, old data must not reappear under the new identity.
             while tokio::time::timeout(REMIND_EVERY, &mut deleted).await.is_err() {
                 tracing::error!(
                     "this node changes its cluster as soon as the disk accepts writes: free some disk space"
                 );
             }
-            replica::ask(&shards, |reply| ReplicaMessage::Wipe(import, reply)).await;
+            replica::ask_replica(&shards, |reply| ReplicaMessage::Wipe(import, reply)).await;
             control.tell(ControlCommand::StartAnew);
         });
     }
 
     /// Copies all data to the backup directory and deletes it. The receiver is signalled when the deletion is on disk.
-    pub(super) fn move_data_aside(&mut self, why: &Wipe) -> io::Result<oneshot::Receiver<()>> {
+    pub(super) fn move_data_aside(&mut self, why: &WipeReason) -> io::Result<oneshot::Receiver<()>> {
         self.fx.data.back_up()?;
-        self.clear_exclusive();
+        self.clear_exclusive_filters();
         self.has_stored_sessions = false;
         self.fx.data.wipe(why);
         self.fx.watchers.notify(NodeEvent::Wiped);
@@ -141,15 +141,16 @@ impl Control {
         Ok(deleted)
     }
 
-    /// Lets the cluster machine go on as that of an empty node.
-    pub(super) fn start_anew(&mut self) {
+    /// Resumes the cluster state machine as an empty node after a wipe.
+    pub(super) fn resume_after_wipe(&mut self) {
         let now = self.fx.clock.cluster_now();
-        self.node.wiped(now, &mut self.fx);
+        self.node.finish_wipe(now, &mut self.fx);
         if !self.node.awaits_map(ACCESS) {
-            // The next round of discovery may be half a minute away.
+            // Start discovery now, because the next regular round may be half a minute away.
             self.discovery.start_round();
         }
-        // Include entries whose removal is still queued, so that the digest balances.
+        // Announce all own entries, even if their removal is still queued, so that the table digest is right after the
+        // removal.
         for table in TABLES {
             let mut entries: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
             cluster::Effects::own_entries(&mut self.fx, table, None, &mut |key, value| {
@@ -157,14 +158,14 @@ impl Control {
                 true
             });
             for (key, value) in entries {
-                self.node.changed(table, &key, None, Some(&value));
+                self.node.record_table_change(table, &key, None, Some(&value));
             }
         }
     }
 }
 
-/// Moves the data aside, and tries again until there is capacity for the copy. `None` if the node is stopping.
-async fn move_data_aside(control: &ControlHandle, why: &Wipe) -> Option<oneshot::Receiver<()>> {
+/// Backs up and deletes the data, retrying until the backup succeeds. Returns `None` if the node is stopping.
+async fn move_data_aside(control: &ControlHandle, why: &WipeReason) -> Option<oneshot::Receiver<()>> {
     loop {
         match control.ask(|reply| ControlCommand::MoveDataAside(why.clone(), reply)).await {
             Ok(Ok(deleted)) => return Some(deleted),

@@ -1,5 +1,5 @@
-//! The socket of a connection between nodes, awaited through tokio. A shard polls the same [`Wire`] itself, so it can be taken
-//! back when the connection moves to a shard.
+//! The socket of a connection between nodes, wrapped for tokio. A shard polls a [`Wire`] directly, so the wrapper can be
+//! removed when the connection moves to a shard.
 
 use std::io::{self, IoSlice, Read, Write};
 
@@ -32,12 +32,12 @@ impl AsyncWire {
         Ok(())
     }
 
-    /// Reads what has arrived; 0 means that the other side has closed the connection.
+    /// Reads the available bytes. A result of 0 means that the other side has closed the connection.
     pub fn try_read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.get_mut().read(buffer)
     }
 
-    /// Writes as much as the socket takes now.
+    /// Writes as many bytes as the socket accepts without blocking.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.get_mut().write_vectored(&[IoSlice::new(bytes)])
     }
@@ -47,9 +47,9 @@ impl AsyncWire {
         self.0.get_ref().keying_material()
     }
 
-    /// Writes the bytes that TLS still holds. Returns `true` if none are left.
-    pub fn try_push(&mut self) -> io::Result<bool> {
-        self.0.get_mut().push()
+    /// Writes the bytes that are still in the TLS buffer. Returns `true` if none are left.
+    pub fn try_flush(&mut self) -> io::Result<bool> {
+        self.0.get_mut().flush_unsent()
     }
 }
 

@@ -1,23 +1,23 @@
-//! Numbers on the wire between nodes: owned tables, replicated maps, and the kinds of casts and requests.
+//! Ids in the protocol between nodes: owned tables, replicated maps, and kinds of one-way messages (casts) and requests.
 
 use cluster::{MapId, TableId};
 
-/// Filter → nothing, or [`PERSISTENT`].
+/// Table of routes. The key is a topic filter; the value is empty or [`PERSISTENT`].
 pub const ROUTES: TableId = TableId(1);
-/// `$share/group/filter` → number of members.
+/// Table of shared subscription groups: `$share/group/filter` → number of members.
 pub const GROUPS: TableId = TableId(2);
-/// Client id → stamp of its connection.
+/// Table of client ids: client id → timestamp of its connection.
 pub const CLIENTS: TableId = TableId(3);
-/// Exclusive filter → client id.
+/// Table of exclusive subscriptions: filter → client id.
 pub const EXCLUSIVE: TableId = TableId(4);
-/// `$share/group/filter` → nothing, for groups with persistent sessions.
+/// Table of shared groups that have persistent sessions. The key is `$share/group/filter`; the value is empty.
 pub const PERSISTENT_GROUPS: TableId = TableId(5);
 /// Persistent sessions and their subscriptions: see [`broker::holders`].
 pub const HOLDERS: TableId = TableId(6);
 /// All owned tables.
 pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS];
 
-/// Value of a route that has persistent sessions. Other routes have an empty value, and the first releases know no other.
+/// Value of a route that has persistent sessions. Other routes have an empty value, as all routes do in old releases.
 pub const PERSISTENT: &[u8] = &[1];
 
 /// Retained messages: topic → message.
@@ -29,22 +29,23 @@ pub const REGISTRATIONS: MapId = MapId(3);
 
 /// Capability: the node takes part in replicated sessions.
 pub const CAN_REPLICATE: u64 = 1;
-/// Capability: the node answers [`REQUEST_STANCE`], and knows offers of sessions and wills.
+/// Capability: the node answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
 pub const CAN_TAKE_OFFERS: u64 = 1 << 1;
 
-/// Cast: a whole handoff message.
+/// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;
-/// Cast: a piece of a handoff message. The first byte is 1 in the last piece, else 0.
+/// One-way message that carries a piece of a handoff message. The first byte is 1 in the last piece, else 0.
 pub const CAST_HANDOFF_PIECE: u16 = 2;
-/// Cast: asks the receiver to connect to the sender, for the data lane of the sender's shard in the body. The first releases
-/// ignore it.
+/// One-way message that asks the receiver to connect to the sender, for the data lane of the shard number in the body. Old
+/// releases ignore it.
 pub const CAST_CONNECT_LANE: u16 = 3;
-/// Cast: clients of silent nodes have connected to the sender; see [`broker::holders::Move`]. Earlier releases ignore it.
+/// One-way message: clients of silent nodes have connected to the sender ([`broker::holders::Move`]). Old releases ignore
+/// it.
 pub const CAST_MOVES: u16 = 6;
 
-/// Request: the answer comes when the receiver holds all changes of the sender's tables.
+/// Sync request: the receiver answers once it has all changes of the sender's tables.
 pub const REQUEST_SYNC: u16 = 1;
-/// Request of the layer that answers operators; JSON.
+/// Request from the management API of one node to that of another. The body is JSON.
 pub const REQUEST_API: u16 = 2;
-/// Request: the answer is the [`crate::availability::Stance`] of the receiver, in one byte.
-pub const REQUEST_STANCE: u16 = 3;
+/// Request for the receiver's [`crate::availability::HandoffStatus`]. The answer is one byte.
+pub const REQUEST_HANDOFF_STATUS: u16 = 3;

@@ -5,43 +5,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{AccessControl, Kind};
-use broker::replicated::CopyQuery;
+use broker::replicated::DelayedCopyQuery;
 use mqtt::Message;
 use platform::Clock;
 
-use super::{Batch, Key, LOG_LIMIT, copies};
+use super::{DueBatch, Key, LOG_LIMIT, copies};
 use crate::shard::message::ShardCommand;
-use crate::{Admission, Node, Publisher, Receipt};
+use crate::{Admission, Node, PublishReceipt, Publisher};
 
-/// Bytes of due messages that wait for capacity in the replicated sessions. Beyond them all delayed messages wait.
+/// Maximum bytes of due messages that wait for capacity in the replicated sessions. At this limit all publishing pauses.
 const HELD_BYTES_MAX: usize = 8 << 20;
-/// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
-/// and the peers have to report their subscriptions.
+/// Delay between node start and the first publication. It gives subscribers time to reconnect, and peers time to report
+/// their subscriptions, before the messages that became due during the downtime are published.
 const SETTLE: Duration = Duration::from_secs(2);
 /// Pause before another attempt if the shard has no capacity for a batch, or the disk cannot be read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Runs for as long as it is polled. A record is removed after its message was published: if the node ends in between, the message is
-/// published twice, but none is lost.
+/// Publishes due messages until the future is dropped. A record is removed after its message was published: if the node ends
+/// in between, the message is published twice, but no message is lost.
 pub async fn run(node: Arc<Node>) {
     let (delayed, publisher, mut settings) = (&node.shared.delayed, node.publisher(), node.live_settings());
     tokio::time::sleep(SETTLE).await;
-    // Messages for replicated sessions that have no capacity, with the keys of their batches. Others go past them.
-    let mut held: VecDeque<Batch> = VecDeque::new();
-    let mut fence = copies::Fence::default();
+    // Batches that wait for capacity in the replicated sessions. Messages for other subscribers overtake them.
+    let mut held: VecDeque<DueBatch> = VecDeque::new();
+    let mut fence = copies::InheritanceFence::default();
     loop {
-        while let Some(Batch { keys, messages }) = held.front_mut()
+        while let Some(DueBatch { keys, messages }) = held.front_mut()
             && let Some(receipt) = publish_batch(&publisher, messages.clone()).await
         {
-            remove_when(receipt, &node, std::mem::take(keys)).await;
+            remove_when_confirmed(receipt, &node, std::mem::take(keys)).await;
             held.pop_front();
         }
         if held.is_empty() {
-            delayed.wait().await;
-        } else if held.iter().map(Batch::bytes).sum::<usize>() >= HELD_BYTES_MAX {
+            delayed.wait_until_due().await;
+        } else if held.iter().map(DueBatch::size_in_bytes).sum::<usize>() >= HELD_BYTES_MAX {
             tokio::time::sleep(RETRY_AFTER).await;
             continue;
-        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
+        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait_until_due()).await.is_err() {
             continue;
         }
         // While the module is off, the messages stay on disk.
@@ -64,9 +64,9 @@ pub async fn run(node: Arc<Node>) {
         if batch.keys.is_empty() {
             continue;
         }
-        fence.filter(&mut batch, &node.shards[0]).await;
-        let Batch { keys, mut messages } = batch;
-        messages.retain(|message| !is_banned(&node.shared.access_control, message));
+        fence.remove_inherited(&mut batch, &node.shards[0]).await;
+        let DueBatch { keys, mut messages } = batch;
+        messages.retain(|message| !is_publisher_banned(&node.shared.access_control, message));
         let mut refused = Vec::new();
         let receipt = loop {
             let is_behind = !held.is_empty() || !refused.is_empty();
@@ -80,35 +80,36 @@ pub async fn run(node: Arc<Node>) {
             }
         };
         if refused.is_empty() {
-            remove_when(receipt, &node, keys).await;
+            remove_when_confirmed(receipt, &node, keys).await;
         } else {
-            held.push_back(Batch { keys, messages: refused });
+            held.push_back(DueBatch { keys, messages: refused });
         }
     }
 }
 
-/// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
-async fn remove_when(receipt: Receipt, node: &Node, keys: Vec<Key>) {
+/// Removes the records once `receipt` is confirmed. Without a quorum they stay on disk, and later messages are still
+/// published; the shard limits such batches.
+async fn remove_when_confirmed(receipt: PublishReceipt, node: &Node, keys: Vec<Key>) {
     let (delayed, shard) = (node.shared.delayed.clone(), node.shards[0].clone());
     let removal = tokio::task::spawn_local(async move {
         if receipt.confirmed().await {
-            drop(copies::query(&shard, CopyQuery::Remove(keys.clone())));
+            drop(copies::query_replica(&shard, DelayedCopyQuery::Remove(keys.clone())));
             delayed.remove(&keys).await;
         }
     });
     let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
 }
 
-/// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.
-fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
+/// True if the message's publisher has been banned in the meantime. Such messages are dropped, as in EMQ X 4.4.
+fn is_publisher_banned(access_control: &AccessControl, message: &Message) -> bool {
     let publisher = std::str::from_utf8(message.view().publisher_id());
     publisher
         .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
 }
 
-/// Returns `None` if the node is busy, or is stopping.
-async fn publish_batch(publisher: &Publisher, messages: Vec<Message>) -> Option<Receipt> {
+/// Publishes a batch of due messages. Returns `None` if the node is busy or is stopping.
+async fn publish_batch(publisher: &Publisher, messages: Vec<Message>) -> Option<PublishReceipt> {
     let receipt = publisher.publish(messages, Admission::Accepted).await.ok()?;
-    // The barrier is answered after the turn that publishes, when its output has been sent.
+    // The shard answers the barrier after it has published the messages and sent the resulting output.
     publisher.shard.ask(ShardCommand::Barrier).await.ok().map(|()| receipt)
 }

@@ -39,15 +39,15 @@ impl Report {
         Report { node: node.into(), findings: Vec::new() }
     }
 
-    pub fn ok(&mut self, check: &str, found: impl Into<String>) {
+    pub fn add_passed(&mut self, check: &str, found: impl Into<String>) {
         self.add(check, Verdict::Ok, found.into(), "");
     }
 
-    pub fn wrong(&mut self, check: &str, found: impl Into<String>, advice: &str) {
+    pub fn add_failed(&mut self, check: &str, found: impl Into<String>, advice: &str) {
         self.add(check, Verdict::Wrong, found.into(), advice);
     }
 
-    pub fn skipped(&mut self, checks: &[&str]) {
+    pub fn add_skipped(&mut self, checks: &[&str]) {
         for check in checks {
             self.add(check, Verdict::Skipped, "not checked, because of the above".into(), "");
         }

@@ -12,7 +12,7 @@ fn connection_errors_name_the_firewall_as_one_possible_cause() {
         (NetworkUnreachable, "no route"),
         (PermissionDenied, "a route of this host"),
     ] {
-        let text = describe(&kind.into());
+        let text = describe_connect_error(&kind.into());
         assert!(text.contains("firewall") && text.contains(other), "{text}");
     }
 }
@@ -57,7 +57,7 @@ fn good() -> PeerInfo {
 }
 
 async fn run(own: LocalNode, probe: FakeProbe, target: &str) -> String {
-    let found = examine(own, Arc::new(probe), vec![target.into()]).await;
+    let found = diagnose_connections(own, Arc::new(probe), vec![target.into()]).await;
     found.iter().map(|f| format!("{:?} {}: {} [{}]\n", f.result, f.check, f.found, f.advice)).collect()
 }
 

@@ -4,18 +4,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::routes::Destination;
-use broker::{Eviction, Moves, Occupancy};
+use broker::{EvictionOptions, Occupancy, SessionMoveCounts};
 use tokio::time::MissedTickBehavior;
 
-use super::{Node, answers};
-use crate::availability::{Availability, Phase, Stance};
-use crate::control::message::{ControlCommand, PeerStance};
+use super::{Node, collect_answers};
+use crate::availability::{Availability, HandoffStatus, LifecyclePhase};
+use crate::control::message::{ControlCommand, PeerHandoffStatus};
 use crate::shard::message::ClientCommand;
 
-/// A push offers its sessions in so many steps at this interval. Small batches keep the turns of all shards short.
+/// Sessions are offered to peers in this many steps, `STEP_INTERVAL` apart. Small batches keep the shards responsive.
 const STEPS: usize = 250;
 const STEP_INTERVAL: Duration = Duration::from_millis(2);
-/// Sessions that a node offers in one step, at most.
+/// Maximum number of sessions that a node offers to peers in one step.
 const BATCH_MAX: usize = 64;
 
 impl Node {
@@ -23,10 +23,10 @@ impl Node {
         self.shared.service.read().availability.clone()
     }
 
-    /// Has no effect once the node stops.
+    /// Sets whether the node accepts clients and sessions. Has no effect once the node is stopping.
     pub fn set_availability(&self, availability: Availability) {
         let mut service = self.shared.service.write();
-        if service.phase != Phase::Stopping {
+        if service.phase != LifecyclePhase::Stopping {
             service.availability = availability;
         }
     }
@@ -45,47 +45,60 @@ impl Node {
     pub async fn evict_clients(&self, count: usize, will_grace: Duration) -> usize {
         let server_reference = self.shared.service.read().server_reference();
         let will_grace_secs = u32::try_from(will_grace.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX);
-        let eviction =
-            Eviction { is_stop: self.phase() == Phase::Stopping, server_reference, will_grace_secs };
-        let shares = self.shares(count, |shard| shard.connections).await;
+        let eviction = EvictionOptions {
+            is_stop: self.phase() == LifecyclePhase::Stopping,
+            server_reference,
+            will_grace_secs,
+        };
+        let shares = self.split_among_shards(count, |shard| shard.connections).await;
         let asked = self.shards.iter().zip(shares).map(|(shard, count)| {
             shard.ask(|reply| ClientCommand::SendAway { count, eviction: eviction.clone(), reply })
         });
         let asked = asked.collect();
-        answers(asked).await.iter().sum()
+        collect_answers(asked).await.iter().sum()
     }
 
-    /// The names of the peers that take sessions now.
-    pub async fn recipients(&self) -> Vec<String> {
-        let peers = self.stances().await.into_iter();
-        peers.filter(|peer| peer.stance == Stance::Recipient).map(|peer| peer.name).collect()
+    /// Returns the names of the peers that currently accept sessions.
+    pub async fn session_recipients(&self) -> Vec<String> {
+        let peers = self.handoff_statuses().await.into_iter();
+        peers.filter(|peer| peer.handoff_status == HandoffStatus::Recipient).map(|peer| peer.name).collect()
     }
 
-    /// Moves up to `count` absent sessions to the recipients among `to`, or to all recipients if `to` is empty. Returns when each attempt
-    /// has ended or has reached its time limit. A session that stays is tried again after all others. Calls must not overlap.
-    pub async fn move_sessions(&self, count: usize, to: &[String]) -> Moves {
-        let mut peers = self.stances().await;
-        peers.retain(|peer| peer.stance == Stance::Recipient && (to.is_empty() || to.contains(&peer.name)));
+    /// Moves up to `count` offline sessions to the accepting peers in `to`, or to all accepting peers if `to` is empty.
+    /// Returns when each attempt has ended or timed out. A session that fails to move is retried after all others. Calls
+    /// must not overlap.
+    pub async fn move_sessions(&self, count: usize, to: &[String]) -> SessionMoveCounts {
+        let mut peers = self.handoff_statuses().await;
+        peers.retain(|peer| {
+            peer.handoff_status == HandoffStatus::Recipient && (to.is_empty() || to.contains(&peer.name))
+        });
         if peers.is_empty() {
-            return Moves { moved: 0, failed: self.occupancy().await.sessions.min(count as u64) };
+            return SessionMoveCounts { moved: 0, failed: self.occupancy().await.sessions.min(count as u64) };
         }
         let recipients: Vec<_> = peers.iter().map(|peer| peer.destination).collect();
-        let mut moves = Moves::default();
-        self.push(count, &recipients, &mut moves).await;
+        let mut moves = SessionMoveCounts::default();
+        self.push_sessions(count, &recipients, &mut moves).await;
         moves
     }
 
-    /// The members that may run. Without the registry no session can move, so none counts.
-    pub(crate) async fn stances(&self) -> Vec<PeerStance> {
+    /// Returns the handoff status of the members that may be running. Empty without the session registry: no session can
+    /// move.
+    pub(crate) async fn handoff_statuses(&self) -> Vec<PeerHandoffStatus> {
         if !self.settings().broker.enable_session_registry {
             return Vec::new();
         }
-        self.control.ask(ControlCommand::Stances).await.unwrap_or_default()
+        self.control.ask(ControlCommand::HandoffStatuses).await.unwrap_or_default()
     }
 
-    /// Runs one push on all shards. `moves` is up to date also if the caller gives up.
-    pub(crate) async fn push(&self, count: usize, recipients: &[Destination], moves: &mut Moves) {
-        let shares = self.shares(count, |shard| shard.sessions).await;
+    /// Offers up to `count` offline sessions of all shards to `recipients`. `moves` is up to date even if the call is
+    /// cancelled.
+    pub(crate) async fn push_sessions(
+        &self,
+        count: usize,
+        recipients: &[Destination],
+        moves: &mut SessionMoveCounts,
+    ) {
+        let shares = self.split_among_shards(count, |shard| shard.sessions).await;
         for (shard, count) in self.shards.iter().zip(shares) {
             shard.tell(ClientCommand::BeginPush { count, recipients: recipients.to_vec() });
         }
@@ -105,8 +118,9 @@ impl Node {
         }
     }
 
-    /// Divides `count` among the shards in proportion to what they have. The shards take turns in getting the remainder.
-    async fn shares(&self, count: usize, of: fn(Occupancy) -> u64) -> Vec<usize> {
+    /// Divides `count` among the shards in proportion to the value that `of` selects. The remainder rotates among the
+    /// shards.
+    async fn split_among_shards(&self, count: usize, of: fn(Occupancy) -> u64) -> Vec<usize> {
         let mut shares = self.query(move |view| of(view.shard.occupancy()) as usize).await;
         let mut total: usize = shares.iter().sum();
         let mut left = count.min(total);

@@ -9,7 +9,7 @@ use net::tls::identity::Credential;
 use platform::Clock;
 
 use super::Node;
-use crate::availability::Phase;
+use crate::availability::LifecyclePhase;
 use crate::listener::Listener;
 use crate::shard::pending::GatewayLogin;
 
@@ -17,15 +17,15 @@ use crate::shard::pending::GatewayLogin;
 #[derive(Clone, Copy, Debug)]
 pub struct GatewayClient<'a> {
     pub peer: SocketAddr,
-    /// The client id of the CONNECT. It only chooses the shard.
+    /// The client id of the CONNECT. Here it is only used to choose the shard.
     pub client_id: &'a str,
-    /// For a CONNECT without a client id: see [`auth::Grant::acts_as`]. The login uses it too.
+    /// The client id to act as if the CONNECT has none: see [`auth::Grant::acts_as`]. Authentication uses this id too.
     pub acts_as: Option<&'a str>,
-    /// The version of its own protocol.
+    /// The version of the gateway protocol that the client speaks.
     pub version: &'a str,
-    /// The gateway admits it, so no back end is asked. Bans and the ACL still apply.
+    /// True if the gateway has authenticated the client, so no back end is asked. Bans and the ACL still apply.
     pub is_authenticated: bool,
-    /// The PSK identity or the certificate that it has proved.
+    /// The PSK identity or the certificate with which the client has authenticated.
     pub credential: Option<&'a Credential>,
 }
 
@@ -34,7 +34,7 @@ impl Node {
     /// also [`mqtt::gateway::Control`]. Authentication, the ACL and the limits of the listener and its zone apply as for any client.
     ///
     /// # Errors
-    /// The node is not running, or a rule of the listener refuses the client.
+    /// Fails if the node is not running, or if a rule of the listener refuses the client.
     pub fn open_gateway_session(
         &self,
         listener: &Arc<Listener>,
@@ -42,25 +42,31 @@ impl Node {
     ) -> Result<ClientEnd, Reason> {
         let GatewayClient { peer, client_id, acts_as, version, is_authenticated, credential } = client;
         let second = Clock::epoch().0 / 1_000;
-        if self.phase() != Phase::Running {
+        if self.phase() != LifecyclePhase::Running {
             return Err(Reason::ServerUnavailable);
         }
         if !listener.may_accept(second) {
             return Err(Reason::ConnectionRateExceeded);
         }
-        if let Err(cause) = listener.admit(peer.ip(), second) {
+        if let Err(cause) = listener.admit_connection(peer.ip(), second) {
             tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
-            return Err(if listener.allows(peer.ip()) { Reason::ServerBusy } else { Reason::NotAuthorized });
+            return Err(if listener.allows_address(peer.ip()) {
+                Reason::ServerBusy
+            } else {
+                Reason::NotAuthorized
+            });
         }
-        let names = credential.map(|credential| Arc::new(listener.identity.of_credential(credential)));
+        let names =
+            credential.map(|credential| Arc::new(listener.identity.names_from_credential(credential)));
         let gateway = GatewayLogin {
             endpoint: listener.endpoint_for(version),
             acts_as: acts_as.map(Arc::from),
             is_authenticated,
         };
-        // A shard assigns only client ids whose home it is. The ban of an id goes only to its home.
+        // Use the home shard of the client id, because bans of an id go only there. A shard assigns only ids that are its
+        // own.
         let id = acts_as.unwrap_or(client_id);
-        let shard = if id.is_empty() { self.next_shard() } else { self.home(id) };
-        Ok(shard.connect(listener.clone(), peer, names, Some(gateway)))
+        let shard = if id.is_empty() { self.next_shard() } else { self.home_shard(id) };
+        Ok(shard.connect_via_pipe(listener.clone(), peer, names, Some(gateway)))
     }
 }

@@ -1,4 +1,4 @@
-//! Observers of features on the shard threads. A shard applies each change before the input of its next turn.
+//! Registers the observers of features on the shard threads. A shard applies each change before it reads its next input.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
 use super::Node;
-use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, to_all};
+use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, send_to_all_shards};
 use crate::shard::observers::{Observer, Observers};
 
-/// The copies of an observer on all shards. Dropping it removes them.
+/// Handle for the copies of an observer on all shards. Dropping the handle removes the copies.
 #[must_use]
-pub struct Observation<O: Observer> {
+pub struct ObserverHandle<O: Observer> {
     id: u64,
     shards: Vec<ShardHandle>,
     observer: PhantomData<fn(O)>,
@@ -20,19 +20,19 @@ pub struct Observation<O: Observer> {
 
 impl Node {
     /// Gives each shard a copy of an observer.
-    pub fn observe<O: Observer + Clone>(&self, observer: O) -> Observation<O> {
-        Observation::new(self.shards.clone(), observer)
+    pub fn add_observer<O: Observer + Clone>(&self, observer: O) -> ObserverHandle<O> {
+        ObserverHandle::new(self.shards.clone(), observer)
     }
 
     /// Puts an observer on one shard, where it can subscribe to the messages of the whole cluster.
-    pub fn subscriber<O: Observer + Clone>(&self, observer: O) -> Subscriber<O> {
-        Subscriber(Observation::new(vec![self.next_shard().clone()], observer))
+    pub fn add_subscriber<O: Observer + Clone>(&self, observer: O) -> Subscriber<O> {
+        Subscriber(ObserverHandle::new(vec![self.next_shard().clone()], observer))
     }
 }
 
 /// A subscriber without a session (ADR 0041): no ACL, no mailbox and no retained messages. Dropping it unsubscribes.
 #[must_use]
-pub struct Subscriber<O: Observer>(Observation<O>);
+pub struct Subscriber<O: Observer>(ObserverHandle<O>);
 
 impl<O: Observer + Clone> Subscriber<O> {
     /// Replaces the observer and its filters, without a gap. Waits as a SUBACK does: until all nodes know the filters.
@@ -53,31 +53,31 @@ impl<O: Observer> Drop for Subscriber<O> {
     }
 }
 
-impl<O: Observer> Observation<O> {
-    fn new(shards: Vec<ShardHandle>, observer: O) -> Observation<O>
+impl<O: Observer> ObserverHandle<O> {
+    fn new(shards: Vec<ShardHandle>, observer: O) -> ObserverHandle<O>
     where
         O: Clone,
     {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let observation = Observation { id, shards, observer: PhantomData };
-        observation.change(move |all| all.list.push((id, Box::new(observer))));
+        let observation = ObserverHandle { id, shards, observer: PhantomData };
+        observation.change_observers(move |all| all.list.push((id, Box::new(observer))));
         observation
     }
 
-    /// Queries each copy. Shards that are stopping do not answer.
+    /// Runs `query` on the observer's copy on each shard. Shards that are stopping do not answer.
     pub async fn ask<T: Send + 'static>(&self, query: fn(&O) -> T) -> Vec<T> {
         let (id, (reply, mut replies)) = (self.id, mpsc::channel(self.shards.len()));
-        self.run(move |all| drop(reply.try_send(query(Self::find(all, id)))));
+        self.run_on_shards(move |all| drop(reply.try_send(query(Self::find_observer(all, id)))));
         let mut answers = Vec::new();
         while replies.recv_many(&mut answers, self.shards.len()).await > 0 {}
         answers
     }
 
-    /// Changes each copy, and reads its selector again.
+    /// Applies `change` to the observer's copy on each shard, and reads again which events the observer wants.
     pub fn update(&self, change: impl FnOnce(&mut O) + Clone + Send + 'static) {
         let id = self.id;
-        self.change(move |all| change(Self::find(all, id)));
+        self.change_observers(move |all| change(Self::find_observer(all, id)));
     }
 
     /// Lets the observer run until the node stops.
@@ -85,27 +85,27 @@ impl<O: Observer> Observation<O> {
         self.shards.clear();
     }
 
-    fn change(&self, change: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
-        self.run(|all| {
+    fn change_observers(&self, change: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
+        self.run_on_shards(|all| {
             change(all);
             all.has_changed = true;
         });
     }
 
-    fn run(&self, task: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
-        to_all(&self.shards, || ShardMessage::Observers(Box::new(task.clone())));
+    fn run_on_shards(&self, task: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
+        send_to_all_shards(&self.shards, || ShardMessage::Observers(Box::new(task.clone())));
     }
 
-    fn find(all: &mut Observers, id: u64) -> &mut O {
+    fn find_observer(all: &mut Observers, id: u64) -> &mut O {
         let found = all.list.iter_mut().find(|(other, _)| *other == id);
         let observer = found.and_then(|(_, observer)| (&mut **observer as &mut dyn Any).downcast_mut());
         observer.expect("the first task of an observation adds its observer, and the last one removes it")
     }
 }
 
-impl<O: Observer> Drop for Observation<O> {
+impl<O: Observer> Drop for ObserverHandle<O> {
     fn drop(&mut self) {
         let id = self.id;
-        self.change(move |all| all.list.retain(|(other, _)| *other != id));
+        self.change_observers(move |all| all.list.retain(|(other, _)| *other != id));
     }
 }

@@ -8,44 +8,48 @@ use net::listen;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-use super::entry::{Bound, Entry, State, bind, bind_additional, explain, quic_port};
+use super::entry::{
+    BoundSockets, ListenerEntry, ListenerState, bind, bind_additional, describe_bind_error, quic_port,
+};
 use super::gateway::GatewayListener;
-use super::settings::{are_rivals, invalid_gateways, listener, overlap, routing_quotas};
-use super::tls::Tls;
-use super::{Inherited, Listeners, crl, quic};
+use super::settings::{build_listener, have_address_conflict, invalid_gateways, overlap, routing_quotas};
+use super::tls::ListenerTlsState;
+use super::{GenerationState, Listeners, crl, quic};
 use crate::control::message::{AlarmCommand, ControlHandle};
 use crate::listener::Listener;
-use crate::shard::message::{Generation, ShardCommand, ShardHandle};
+use crate::shard::message::{ListenerGeneration, ShardCommand, ShardHandle};
 
-/// The next generation of all listeners, with its certificates and new sockets. Dropping it changes nothing.
+/// A prepared change of all listeners, with their certificates and new sockets. Dropping it changes nothing.
 pub(crate) struct ListenerChange {
     listeners: Arc<Listeners>,
     settings: Arc<Settings>,
     shards: Vec<ShardHandle>,
-    next: Inherited,
-    entries: Vec<(Arc<Entry>, Sockets)>,
-    changing: OwnedMutexGuard<Inherited>,
+    next: GenerationState,
+    entries: Vec<(Arc<ListenerEntry>, SocketChange)>,
+    changing: OwnedMutexGuard<GenerationState>,
 }
 
-/// The sockets of a listener after a change.
-enum Sockets {
-    /// It keeps its sockets, or stays closed.
+/// Describes which sockets a listener has after a change of settings.
+enum SocketChange {
+    /// The listener keeps its sockets, or stays closed.
     Same,
-    New(Bound),
-    /// This node has the address already. The commit binds it again, as sockets of a dry run would take clients from the old ones.
+    New(BoundSockets),
+    /// This node already listens on the address. Binding waits for the commit, because a dry run's sockets would steal
+    /// clients.
     Shared,
 }
 
 impl ListenerChange {
     /// # Errors
-    /// A message for each listener that cannot have its new settings. A fault that it has already is no error.
+    /// Returns a message for each listener whose new settings cannot be applied. A fault that already existed is not an
+    /// error.
     pub async fn prepare(
         listeners: Arc<Listeners>,
         settings: Arc<Settings>,
         shards: Vec<ShardHandle>,
     ) -> Result<ListenerChange, Vec<String>> {
         let changing = listeners.changing.clone().lock_owned().await;
-        let next = Inherited {
+        let next = GenerationState {
             generation: changing.generation + 1,
             quotas: routing_quotas(&settings, &changing.quotas),
         };
@@ -57,7 +61,7 @@ impl ListenerChange {
             .map(|(_, why)| why)
             .collect();
         for from in change.settings.all_listeners() {
-            match change.prepare_one(from).await {
+            match change.prepare_listener(from).await {
                 Ok(entry) => change.entries.push(entry),
                 Err(why) => faults.push(format!("{} listener on {}: {why}", from.full_name(), from.address)),
             }
@@ -65,16 +69,20 @@ impl ListenerChange {
         if faults.is_empty() { Ok(change) } else { Err(faults) }
     }
 
-    async fn prepare_one(&self, from: &config::Listener) -> Result<(Arc<Entry>, Sockets), String> {
+    async fn prepare_listener(
+        &self,
+        from: &config::Listener,
+    ) -> Result<(Arc<ListenerEntry>, SocketChange), String> {
         let before = self.listeners.find(&from.full_name()).ok();
         let unmoved = before.as_deref().filter(|before| before.listener.address == from.address);
-        let is_rival = |other: &&config::Listener| are_rivals(from, other);
+        let is_rival = |other: &&config::Listener| have_address_conflict(from, other);
         if let (None, Some(rival)) = (unmoved, self.settings.all_listeners().find(is_rival)) {
             return Err(format!("{} has this address too", rival.full_name()));
         }
         let tls = self.prepare_tls(from, before.as_ref().and_then(|before| before.tls.as_ref())).await?;
         let current = tls.as_ref().map(|tls| tls.current.clone());
-        let mut listener = listener(&self.settings, from, current, &self.next.quotas, self.shards.len());
+        let mut listener =
+            build_listener(&self.settings, from, current, &self.next.quotas, self.shards.len());
         listener.generation = self.next.generation;
         let state = match &before {
             Some(before) => {
@@ -82,40 +90,40 @@ impl ListenerChange {
                 listener.weak_tls = before.listener.weak_tls.clone();
                 before.state.clone()
             }
-            None => Arc::new(Mutex::new(State::Bound(Bound::default()))),
+            None => Arc::new(Mutex::new(ListenerState::Bound(BoundSockets::default()))),
         };
         let quic = match unmoved {
             Some(before) => before.quic.clone(),
-            None => quic_port(from)?.map(|port| self.known_port_or(port)).transpose()?,
+            None => quic_port(from)?.map(|port| self.reuse_quic_port_or(port)).transpose()?,
         };
         let listener = Arc::new(listener);
         let gateway = unmoved.map_or_else(|| GatewayListener::new(from, &listener), |it| it.gateway.clone());
-        let entry = Entry { listener, tls, quic, gateway, state };
-        let sockets = if needs_sockets(&entry, unmoved) { self.bind(&entry) } else { Ok(Sockets::Same) };
-        Ok((Arc::new(entry), sockets.map_err(|why| explain(&why, &from.address))?))
+        let entry = ListenerEntry { listener, tls, quic, gateway, state };
+        let sockets = if needs_sockets(&entry, unmoved) { self.bind(&entry) } else { Ok(SocketChange::Same) };
+        Ok((Arc::new(entry), sockets.map_err(|why| describe_bind_error(&why, &from.address))?))
     }
 
     async fn prepare_tls(
         &self,
         from: &config::Listener,
-        before: Option<&Arc<Tls>>,
-    ) -> Result<Option<Arc<Tls>>, String> {
+        before: Option<&Arc<ListenerTlsState>>,
+    ) -> Result<Option<Arc<ListenerTlsState>>, String> {
         if before.is_some_and(|before| Some(&*before.from.lock()) == from.tls.as_ref()) {
             return Ok(before.cloned());
         }
-        let Some(tls) = Tls::new(from)? else { return Ok(None) };
-        crl::provide(&tls, before.map(Arc::as_ref), self.settings.revocation.limit).await?;
+        let Some(tls) = ListenerTlsState::new(from)? else { return Ok(None) };
+        crl::preload_crls(&tls, before.map(Arc::as_ref), self.settings.revocation.limit).await?;
         if let Some((new, old)) = tls.settings().stapled.zip(before.and_then(|it| it.settings().stapled)) {
-            new.staple.inherit(&old.staple);
+            new.staple.inherit_response(&old.staple);
         }
         tls.reload().await?;
         Ok(Some(tls))
     }
 
-    /// Returns the QUIC port of this node that has the same address, or else the new one.
-    fn known_port_or(&self, new: Arc<quic::Port>) -> Result<Arc<quic::Port>, String> {
+    /// Returns the existing QUIC port with the same address, if there is one, otherwise `new`.
+    fn reuse_quic_port_or(&self, new: Arc<quic::QuicPort>) -> Result<Arc<quic::QuicPort>, String> {
         let mut ports = self.listeners.quic_ports().into_iter();
-        match ports.find(|port| port.is_bound() && listen::overlap(port.address, new.address)) {
+        match ports.find(|port| port.is_bound() && listen::addresses_conflict(port.address, new.address)) {
             None => Ok(new),
             Some(port) if port.address == new.address => Ok(port),
             Some(port) => Err(format!(
@@ -125,33 +133,34 @@ impl ListenerChange {
         }
     }
 
-    fn bind(&self, entry: &Entry) -> std::io::Result<Sockets> {
+    fn bind(&self, entry: &ListenerEntry) -> std::io::Result<SocketChange> {
         let address = &entry.listener.address;
-        let has_it = |own: Arc<Entry>| {
+        let has_it = |own: Arc<ListenerEntry>| {
             own.gateway.is_some() == entry.gateway.is_some()
                 && own.listener.protocol.is_over_udp() == entry.listener.protocol.is_over_udp()
-                && own.runs()
+                && own.is_running()
                 && overlap(&own.listener.address, address)
         };
         if let Some(port) = &entry.gateway {
-            // `bind_gateways` binds the port when the gateway that has it now has stopped.
+            // If a running gateway still has the port, only check the IP. `bind_gateways` binds the port after that gateway
+            // stops.
             let outcome = if self.listeners.entries().any(has_it) { port.check_ip() } else { port.bind() };
-            return outcome.map(|()| Sockets::New(Bound::default()));
+            return outcome.map(|()| SocketChange::New(BoundSockets::default()));
         }
         match (&entry.quic, address) {
-            (Some(port), _) => port.bind().map(|()| Sockets::New(Bound::default())),
+            (Some(port), _) => port.bind().map(|()| SocketChange::New(BoundSockets::default())),
             _ if !self.listeners.entries().any(has_it) => {
-                bind(&entry.listener, self.shards.len()).map(Sockets::New)
+                bind(&entry.listener, self.shards.len()).map(SocketChange::New)
             }
             (None, ListenAddress::Socket(address)) => {
-                listen::check_additional(*address).map(|()| Sockets::Shared)
+                listen::check_additional(*address).map(|()| SocketChange::Shared)
             }
-            (None, ListenAddress::Path(_)) => Ok(Sockets::Shared),
+            (None, ListenAddress::Path(_)) => Ok(SocketChange::Shared),
         }
     }
 
-    /// Puts the listeners in force, and returns when all clients have their new rules. New sockets open before old ones close.
-    /// The shards must have the new zones already, for absent sessions.
+    /// Applies the new listeners, and returns when all clients have their new rules. New sockets open before old ones close.
+    /// The shards must already have the new zones, because offline sessions need them.
     pub async fn commit(self, control: &ControlHandle) {
         let ListenerChange { listeners, settings, shards, next, entries, mut changing } = self;
         *changing = next;
@@ -163,17 +172,17 @@ impl ListenerChange {
         *listeners.retired.lock() = ports;
         *listeners.invalid_gateways.lock() = invalid_gateways(&settings);
         for (entry, sockets) in entries {
-            install(&entry, sockets, &shards).await;
+            install_sockets(&entry, sockets, &shards).await;
             if listeners.is_serving.load(Ordering::Relaxed) {
-                entry.open_bound(&listeners.quic, &shards);
+                entry.open_if_bound(&listeners.quic, &shards);
             }
         }
         for old in before {
             let id = &old.listener.id;
             if listeners.find(id).is_err() {
-                tracing::info!(listener = %id, clients = old.listener.current(), "a listener was removed");
-                old.close(State::Stopped, &shards).await;
-                control.deactivate(&format!("listener_stopped/{id}"));
+                tracing::info!(listener = %id, clients = old.listener.open_connection_count(), "a listener was removed");
+                old.close(ListenerState::Stopped, &shards).await;
+                control.deactivate_alarm(&format!("listener_stopped/{id}"));
             } else if let Some(port) = &old.quic {
                 port.close(&old.listener);
             }
@@ -182,39 +191,43 @@ impl ListenerChange {
             control.tell(AlarmCommand::ListenerFaults(listeners.faults()));
         }
         listeners.news.notify_one();
-        let listeners = listeners.each().map(|(listener, _)| listener).collect();
-        let generation = Generation { number: changing.generation, listeners };
-        renew_clients(Arc::new(generation), &shards).await;
+        let listeners = listeners.all_with_status().map(|(listener, _)| listener).collect();
+        let generation = ListenerGeneration { number: changing.generation, listeners };
+        apply_settings_to_clients(Arc::new(generation), &shards).await;
     }
 }
 
-/// `unmoved` is the last generation, if that has the same address.
-fn needs_sockets(entry: &Entry, unmoved: Option<&Entry>) -> bool {
+/// Returns whether a listener needs new sockets. `unmoved` is its previous version, if the address has not changed.
+fn needs_sockets(entry: &ListenerEntry, unmoved: Option<&ListenerEntry>) -> bool {
     let options = |it: &Listener| (it.backlog, it.nodelay, it.recv_buffer_bytes, it.send_buffer_bytes);
     let has_certificates = entry.tls.as_ref().is_none_or(|tls| tls.current.load().is_some());
     match (&*entry.state.lock(), unmoved) {
-        (State::Stopped, _) | (State::PortTaken(_), Some(_)) => false,
-        (State::BadFiles(_), _) | (_, None) => has_certificates,
-        // A QUIC port learns new rules by being opened again.
+        (ListenerState::Stopped, _) | (ListenerState::PortTaken(_), Some(_)) => false,
+        (ListenerState::BadFiles(_), _) | (_, None) => has_certificates,
+        // A QUIC port must be opened again to apply new rules.
         (_, Some(before)) => entry.quic.is_some() || options(&before.listener) != options(&entry.listener),
     }
 }
 
-async fn install(entry: &Entry, sockets: Sockets, shards: &[ShardHandle]) {
-    entry.gateway.iter().for_each(|port| port.renew(&entry.listener));
+async fn install_sockets(entry: &ListenerEntry, sockets: SocketChange, shards: &[ShardHandle]) {
+    entry.gateway.iter().for_each(|port| port.update_rules(&entry.listener));
     let bound = match sockets {
-        Sockets::Same => return,
-        Sockets::New(bound) => Ok(bound),
-        Sockets::Shared => bind_additional(&entry.listener, shards.len()),
+        SocketChange::Same => return,
+        SocketChange::New(bound) => Ok(bound),
+        SocketChange::Shared => bind_additional(&entry.listener, shards.len()),
     };
     match bound {
-        Ok(bound) => *entry.state.lock() = State::Bound(bound),
-        Err(why) => entry.close(entry.failure(explain(&why, &entry.listener.address)), shards).await,
+        Ok(bound) => *entry.state.lock() = ListenerState::Bound(bound),
+        Err(why) => {
+            entry
+                .close(entry.state_after_error(describe_bind_error(&why, &entry.listener.address)), shards)
+                .await
+        }
     }
 }
 
-/// Each command takes a shard a short time, and it serves its clients in between.
-async fn renew_clients(generation: Arc<Generation>, shards: &[ShardHandle]) {
+/// Applies the new listener settings to all connected clients, in short steps so that the shards keep serving in between.
+async fn apply_settings_to_clients(generation: Arc<ListenerGeneration>, shards: &[ShardHandle]) {
     shards.iter().for_each(|shard| shard.tell(ShardCommand::Renew(generation.clone())));
     let mut has_more = true;
     while std::mem::take(&mut has_more) {

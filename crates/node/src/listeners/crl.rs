@@ -4,34 +4,38 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::value::without_login;
+use config::value::split_credentials;
 use config::{ClientTls, RevocationPace};
 use net::http;
-use net::tls::client_auth::parse_lists;
+use net::tls::client_auth::parse_crls;
 use tokio::task::JoinSet;
 
 use super::Listeners;
-use super::tls::Tls;
+use super::tls::ListenerTlsState;
 
-/// Maximum length of a list. Large authorities have tens of megabytes.
+/// Maximum size of a certificate revocation list. The lists of large authorities have tens of megabytes.
 const LIST_BYTES_MAX: usize = 256 << 20;
 /// Maximum time until a failed fetch is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// Fetches all lists once and at the same time, as one silent server must not delay the others. Returns whether all succeeded.
-pub async fn fetch(listeners: &Arc<Listeners>, pace: RevocationPace) -> bool {
+/// Fetches all revocation lists concurrently, so that a silent server does not delay others. Returns whether all succeeded.
+pub async fn fetch_all_crls(listeners: &Arc<Listeners>, pace: RevocationPace) -> bool {
     let mut fetching = JoinSet::new();
-    let urls_of = |tls: Arc<Tls>| {
+    let urls_of = |tls: Arc<ListenerTlsState>| {
         let urls = tls.revocation_lists().map(|lists| lists.urls.clone()).unwrap_or_default();
         urls.into_iter().map(move |url| (tls.id.clone(), url))
     };
-    for (id, url) in listeners.each_tls().flat_map(urls_of) {
+    for (id, url) in listeners.tls_states().flat_map(urls_of) {
         let listeners = listeners.clone();
         fetching.spawn_local(async move {
             match download(&url, pace.limit).await {
-                Ok(bytes) => install(&listeners, &id, &url, bytes.into()).await,
+                Ok(bytes) => install_crl(&listeners, &id, &url, bytes.into()).await,
                 Err(why) => {
-                    tracing::warn!(url = without_login(&url).0, why, "a revocation list cannot be fetched");
+                    tracing::warn!(
+                        url = split_credentials(&url).0,
+                        why,
+                        "a revocation list cannot be fetched"
+                    );
                     false
                 }
             }
@@ -40,20 +44,30 @@ pub async fn fetch(listeners: &Arc<Listeners>, pace: RevocationPace) -> bool {
     fetching.join_all().await.into_iter().all(|fetched| fetched)
 }
 
-/// Fetches the lists regularly.
-pub async fn refresh(listeners: Arc<Listeners>, pace: RevocationPace, mut is_complete: bool) {
+/// Fetches the certificate revocation lists periodically.
+pub async fn refresh_crls_periodically(
+    listeners: Arc<Listeners>,
+    pace: RevocationPace,
+    mut is_complete: bool,
+) {
     loop {
         let every = pace.every.max(Duration::from_secs(1));
         tokio::time::sleep(if is_complete { every } else { every.min(RETRY_MAX) }).await;
-        is_complete = fetch(&listeners, pace).await;
+        is_complete = fetch_all_crls(&listeners, pace).await;
     }
 }
 
-/// Gives new TLS settings their lists, without which valid clients would be refused. Lists that `before` has are not fetched again.
-pub(super) async fn provide(tls: &Tls, before: Option<&Tls>, limit: Duration) -> Result<(), String> {
+/// Loads the revocation lists for new TLS settings; without them valid clients would be refused. Reuses the lists of
+/// `before`.
+pub(super) async fn preload_crls(
+    tls: &ListenerTlsState,
+    before: Option<&ListenerTlsState>,
+    limit: Duration,
+) -> Result<(), String> {
     let Some(lists) = tls.revocation_lists() else { return Ok(()) };
     for url in &lists.urls {
-        let failed = |why| format!("the revocation list {} cannot be fetched: {why}", without_login(url).0);
+        let failed =
+            |why| format!("the revocation list {} cannot be fetched: {why}", split_credentials(url).0);
         let list = match before.and_then(|before| before.revocation_lists()?.fetched.list(url)) {
             Some(list) => list,
             None => download(url, limit).await.map_err(failed)?.into(),
@@ -63,18 +77,18 @@ pub(super) async fn provide(tls: &Tls, before: Option<&Tls>, limit: Duration) ->
     Ok(())
 }
 
-/// Installs a list that was fetched. Returns false if a file of the listener is unusable.
-async fn install(listeners: &Listeners, id: &str, url: &String, list: Arc<[u8]>) -> bool {
+/// Installs a fetched revocation list. Returns false if a TLS file of the listener is unusable.
+async fn install_crl(listeners: &Listeners, id: &str, url: &String, list: Arc<[u8]>) -> bool {
     let _changing = listeners.changing.lock().await;
     // The settings may have changed during the download.
-    let Some(tls) = listeners.each_tls().find(|tls| tls.id == id) else { return true };
+    let Some(tls) = listeners.tls_states().find(|tls| tls.id == id) else { return true };
     let Some(lists) = tls.revocation_lists().filter(|lists| lists.urls.contains(url)) else { return true };
     if lists.fetched.put(url, Some(list.clone())) == Some(list) {
         return true;
     }
     let outcome = tls.reload().await;
     if let Err(why) = &outcome {
-        let (url, _) = without_login(url);
+        let (url, _) = split_credentials(url);
         tracing::warn!(listener = %id, url, %why, "a revocation list may not count, as a file cannot be used");
     }
     outcome.is_ok()
@@ -83,8 +97,8 @@ async fn install(listeners: &Listeners, id: &str, url: &String, list: Arc<[u8]>)
 async fn download(url: &str, limit: Duration) -> Result<Vec<u8>, String> {
     let client = http::Client::new(url, &ClientTls::default())?;
     let answer = client.get(url).timeout(limit).send().await?;
-    let bytes = answer.successful()?.body(LIST_BYTES_MAX).await?;
+    let bytes = answer.require_success()?.body(LIST_BYTES_MAX).await?;
     // Parsing a long list must not block the control thread.
-    let checked = tokio::task::spawn_blocking(move || parse_lists(&bytes).map(|_| bytes)).await;
+    let checked = tokio::task::spawn_blocking(move || parse_crls(&bytes).map(|_| bytes)).await;
     checked.ok().flatten().ok_or_else(|| "what comes is no revocation list".into())
 }

@@ -10,86 +10,87 @@ use parking_lot::Mutex;
 
 use super::gateway::GatewayListener;
 use super::quic;
-use super::settings::{RoutingQuotas, listener};
-use super::tls::Tls;
+use super::settings::{RoutingQuotas, build_listener};
+use super::tls::ListenerTlsState;
 use crate::listener::Listener;
 use crate::shard::message::{ShardCommand, ShardHandle};
 
-pub(super) struct Entry {
+pub(super) struct ListenerEntry {
     pub listener: Arc<Listener>,
-    pub tls: Option<Arc<Tls>>,
+    pub tls: Option<Arc<ListenerTlsState>>,
     /// The port of a QUIC listener, which has no sockets in the shards.
-    pub quic: Option<Arc<quic::Port>>,
-    /// The port of a gateway, which has none there either.
+    pub quic: Option<Arc<quic::QuicPort>>,
+    /// The port of a gateway listener, which has no sockets in the shards.
     pub gateway: Option<Arc<GatewayListener>>,
-    /// All generations of the listener share it.
-    pub state: Arc<Mutex<State>>,
+    /// The state of the listener, shared by its old and new versions when the settings change.
+    pub state: Arc<Mutex<ListenerState>>,
 }
 
 /// State of a listener. The file of a Unix socket exists as long as the state holds it.
-pub(super) enum State {
-    /// Its sockets, one for each shard, are bound, but the shards do not have them yet.
-    Bound(Bound),
+pub(super) enum ListenerState {
+    /// The sockets, one for each shard, are bound, but the shards do not have them yet.
+    Bound(BoundSockets),
     /// The shards accept clients.
     Open { _file: Option<SocketFile> },
-    /// An operator has stopped it.
+    /// An operator has stopped the listener.
     Stopped,
-    /// Its address is not available, with the reason. The other listeners serve.
+    /// The listener's address is not available; the string gives the reason. The other listeners keep serving.
     PortTaken(String),
-    /// Its certificates are unusable, or its gateway cannot start, with the reason.
+    /// The listener's certificates are unusable, or its gateway cannot start; the string gives the reason.
     BadFiles(String),
 }
 
-impl Entry {
-    /// Binds a listener at the start of the node. A fault that can end without other settings is no error, and neither is any
-    /// fault of a gateway.
+impl ListenerEntry {
+    /// Binds a listener at node start. A fault that can go away without a change of settings is not returned as an error,
+    /// and neither is any fault of a gateway.
     pub fn bind(
         settings: &Settings,
         from: &config::Listener,
         quotas: &RoutingQuotas,
         shards: usize,
-    ) -> Result<Entry, String> {
-        let tls = Tls::new(from)?;
-        let bad_files = match tls.as_ref().map_or(Ok(()), |tls| tls.read()) {
+    ) -> Result<ListenerEntry, String> {
+        let tls = ListenerTlsState::new(from)?;
+        let bad_files = match tls.as_ref().map_or(Ok(()), |tls| tls.load_files()) {
             Ok(()) => None,
             Err(why @ TlsError::Config(_)) if from.gateway.is_none() => return Err(why.to_string()),
-            Err(why) => Some(State::BadFiles(why.to_string())),
+            Err(why) => Some(ListenerState::BadFiles(why.to_string())),
         };
-        let listener = listener(settings, from, tls.as_ref().map(|tls| tls.current.clone()), quotas, shards);
+        let listener =
+            build_listener(settings, from, tls.as_ref().map(|tls| tls.current.clone()), quotas, shards);
         let listener = Arc::new(listener);
         let (quic, gateway) = (quic_port(from)?, GatewayListener::new(from, &listener));
         let bound = match (&quic, &gateway) {
-            (Some(port), _) => port.bind().map(|()| Bound::default()),
-            _ if bad_files.is_some() => Ok(Bound::default()),
-            (_, Some(port)) => port.bind().map(|()| Bound::default()),
+            (Some(port), _) => port.bind().map(|()| BoundSockets::default()),
+            _ if bad_files.is_some() => Ok(BoundSockets::default()),
+            (_, Some(port)) => port.bind().map(|()| BoundSockets::default()),
             (None, None) => bind(&listener, shards),
         };
         let state = match (bound, &listener.address) {
-            (Ok(bound), _) => bad_files.unwrap_or(State::Bound(bound)),
+            (Ok(bound), _) => bad_files.unwrap_or(ListenerState::Bound(bound)),
             (Err(why), ListenAddress::Socket(_))
                 if why.kind() == io::ErrorKind::AddrInUse || gateway.is_some() =>
             {
-                State::PortTaken(explain(&why, &listener.address))
+                ListenerState::PortTaken(describe_bind_error(&why, &listener.address))
             }
-            (Err(why), address) => return Err(explain(&why, address)),
+            (Err(why), address) => return Err(describe_bind_error(&why, address)),
         };
-        Ok(Entry { listener, tls, quic, gateway, state: Arc::new(Mutex::new(state)) })
+        Ok(ListenerEntry { listener, tls, quic, gateway, state: Arc::new(Mutex::new(state)) })
     }
 
-    /// Returns true if it accepts clients, or will when the node is ready.
-    pub fn runs(&self) -> bool {
-        matches!(*self.state.lock(), State::Bound(_) | State::Open { .. })
+    /// Returns true if the listener accepts clients, or will accept them when the node is ready.
+    pub fn is_running(&self) -> bool {
+        matches!(*self.state.lock(), ListenerState::Bound(_) | ListenerState::Open { .. })
     }
 
     pub fn is_port_taken(&self) -> bool {
-        matches!(*self.state.lock(), State::PortTaken(_))
+        matches!(*self.state.lock(), ListenerState::PortTaken(_))
     }
 
     /// Returns the fault that keeps the listener closed.
     pub fn fault(&self) -> Option<String> {
         match &*self.state.lock() {
-            State::PortTaken(why) | State::BadFiles(why) => Some(why.clone()),
-            State::Bound(_) | State::Open { .. } | State::Stopped => None,
+            ListenerState::PortTaken(why) | ListenerState::BadFiles(why) => Some(why.clone()),
+            ListenerState::Bound(_) | ListenerState::Open { .. } | ListenerState::Stopped => None,
         }
     }
 
@@ -98,35 +99,35 @@ impl Entry {
         self.fault().map(|why| format!("Failed to start {id} listener on {address}: {why}"))
     }
 
-    pub async fn read_certificates(&self) -> Result<(), String> {
+    pub async fn reload_certificates(&self) -> Result<(), String> {
         match &self.tls {
             Some(tls) => tls.reload().await,
             None => Ok(()),
         }
     }
 
-    /// Opens the listener if it is [`State::Bound`]. Returns true if it has opened.
-    pub fn open_bound(&self, threads: &quic::Threads, shards: &[ShardHandle]) -> bool {
+    /// Opens the listener if its state is [`ListenerState::Bound`]. Returns true if it has opened.
+    pub fn open_if_bound(&self, threads: &quic::QuicRuntime, shards: &[ShardHandle]) -> bool {
         let bound = match &mut *self.state.lock() {
-            State::Bound(bound) => std::mem::take(bound),
+            ListenerState::Bound(bound) => std::mem::take(bound),
             _ => return false,
         };
         let Err(why) = self.open(bound, threads, shards) else { return true };
-        *self.state.lock() = self.failure(why);
+        *self.state.lock() = self.state_after_error(why);
         false
     }
 
-    /// Accepts clients on these sockets, in place of earlier ones.
+    /// Starts accepting clients on the given sockets, which replace any earlier sockets.
     fn open(
         &self,
-        (file, sockets): Bound,
-        threads: &quic::Threads,
+        (file, sockets): BoundSockets,
+        threads: &quic::QuicRuntime,
         shards: &[ShardHandle],
     ) -> Result<(), String> {
         if let Some(port) = &self.quic {
             port.open(threads, &self.listener, shards)?;
         }
-        *self.state.lock() = State::Open { _file: file };
+        *self.state.lock() = ListenerState::Open { _file: file };
         for (shard, socket) in shards.iter().zip(sockets) {
             shard.tell(ShardCommand::Listen(self.listener.clone(), socket));
         }
@@ -134,25 +135,25 @@ impl Entry {
     }
 
     /// Replaces the sockets and reloads the certificates. The ports of QUIC and of gateways stay bound.
-    pub async fn reopen(&self, threads: &quic::Threads, shards: &[ShardHandle]) -> Result<(), String> {
-        self.read_certificates().await?;
+    pub async fn reopen(&self, threads: &quic::QuicRuntime, shards: &[ShardHandle]) -> Result<(), String> {
+        self.reload_certificates().await?;
         let bound = match (&*self.state.lock(), &self.quic, &self.gateway) {
-            // The node is not ready yet: its sockets are new.
-            (State::Bound(_), ..) => return Ok(()),
-            (_, Some(port), _) => port.bind().map(|()| Bound::default()),
-            (_, _, Some(port)) => port.bind().map(|()| Bound::default()),
-            (State::Open { .. }, ..) => bind_additional(&self.listener, shards.len()),
+            // The node is not ready yet, so the sockets are still new and need no replacement.
+            (ListenerState::Bound(_), ..) => return Ok(()),
+            (_, Some(port), _) => port.bind().map(|()| BoundSockets::default()),
+            (_, _, Some(port)) => port.bind().map(|()| BoundSockets::default()),
+            (ListenerState::Open { .. }, ..) => bind_additional(&self.listener, shards.len()),
             _ => bind(&self.listener, shards.len()),
         };
-        self.open(bound.map_err(|why| explain(&why, &self.listener.address))?, threads, shards)?;
+        self.open(bound.map_err(|why| describe_bind_error(&why, &self.listener.address))?, threads, shards)?;
         for shard in shards {
             let _ = shard.ask(ShardCommand::Barrier).await;
         }
         Ok(())
     }
 
-    /// Closes the sockets, and enters a closed state. The connections stay.
-    pub async fn close(&self, state: State, shards: &[ShardHandle]) {
+    /// Closes the listening sockets and enters the given closed state. Existing connections stay open.
+    pub async fn close(&self, state: ListenerState, shards: &[ShardHandle]) {
         let was = std::mem::replace(&mut *self.state.lock(), state);
         if let Some(port) = &self.quic {
             port.close(&self.listener);
@@ -162,30 +163,30 @@ impl Entry {
             // If the shard is stopping, its sockets close anyway.
             let _ = shard.ask(|reply| ShardCommand::Unlisten { listener, reply }).await;
         }
-        // All shards have closed the socket: now its file can go.
+        // All shards have closed the Unix socket, so dropping the old state can now remove its file.
         drop(was);
     }
 
-    /// Logs an unexpected error, and returns the state after it. The node tries again, as with a port that is taken.
-    pub fn failure(&self, why: String) -> State {
+    /// Logs an unexpected error and returns the resulting state, in which the node retries as for a port that is in use.
+    pub fn state_after_error(&self, why: String) -> ListenerState {
         tracing::error!(listener = %self.listener.id, why, "cannot accept clients");
-        State::PortTaken(why)
+        ListenerState::PortTaken(why)
     }
 }
 
 /// Returns the unbound port of a QUIC listener; `None` for other protocols.
-pub(super) fn quic_port(from: &config::Listener) -> Result<Option<Arc<quic::Port>>, String> {
+pub(super) fn quic_port(from: &config::Listener) -> Result<Option<Arc<quic::QuicPort>>, String> {
     match from.address {
         _ if from.protocol != Protocol::Quic => Ok(None),
-        ListenAddress::Socket(address) => Ok(Some(Arc::new(quic::Port::new(address)))),
+        ListenAddress::Socket(address) => Ok(Some(Arc::new(quic::QuicPort::new(address)))),
         ListenAddress::Path(_) => Err("QUIC needs a port, with an address or without".to_owned()),
     }
 }
 
 /// One socket for each shard, and the file of a Unix socket.
-pub(super) type Bound = (Option<SocketFile>, Vec<ListenSocket>);
+pub(super) type BoundSockets = (Option<SocketFile>, Vec<ListenSocket>);
 
-pub(super) fn bind(listener: &Listener, shards: usize) -> io::Result<Bound> {
+pub(super) fn bind(listener: &Listener, shards: usize) -> io::Result<BoundSockets> {
     match &listener.address {
         ListenAddress::Socket(address) => {
             listen::bind(*address, listener.backlog, shards).map(|sockets| (None, sockets))
@@ -197,7 +198,7 @@ pub(super) fn bind(listener: &Listener, shards: usize) -> io::Result<Bound> {
 }
 
 /// Returns the reason why an address cannot be listened on.
-pub fn explain(why: &io::Error, address: &ListenAddress) -> String {
+pub fn describe_bind_error(why: &io::Error, address: &ListenAddress) -> String {
     match address {
         ListenAddress::Socket(address) if why.kind() == io::ErrorKind::AddrInUse => {
             format!("port {} is in use", address.port())
@@ -207,7 +208,7 @@ pub fn explain(why: &io::Error, address: &ListenAddress) -> String {
 }
 
 /// Binds the sockets of a listener that may be open already.
-pub(super) fn bind_additional(listener: &Listener, shards: usize) -> io::Result<Bound> {
+pub(super) fn bind_additional(listener: &Listener, shards: usize) -> io::Result<BoundSockets> {
     match &listener.address {
         ListenAddress::Socket(address) => {
             listen::bind_additional(*address, listener.backlog, shards).map(|sockets| (None, sockets))

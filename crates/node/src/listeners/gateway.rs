@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use crate::listener::Listener;
 
-/// A listener of a gateway. It outlives new settings unless they change its address.
+/// A listener of a gateway. It is kept when the settings change, unless its address changes.
 pub struct GatewayListener {
     pub kind: Kind,
     address: SocketAddr,
     current: Mutex<Arc<Listener>>,
-    /// It stays bound while the gateway restarts.
+    /// The listening socket. It stays bound while the gateway restarts.
     socket: OnceLock<OwnedFd>,
 }
 
@@ -32,18 +32,18 @@ impl GatewayListener {
         }))
     }
 
-    /// Returns the rules for a new client.
-    pub fn current(&self) -> Arc<Listener> {
+    /// Returns the current listener rules, which apply to new clients.
+    pub fn current_rules(&self) -> Arc<Listener> {
         self.current.lock().clone()
     }
 
-    /// Returns another descriptor of the socket, which does not block.
+    /// Returns a duplicate of the non-blocking socket's file descriptor.
     pub fn socket(&self) -> io::Result<OwnedFd> {
         self.socket.get().ok_or(io::ErrorKind::NotConnected)?.try_clone()
     }
 
-    pub(super) fn renew(&self, rules: &Arc<Listener>) {
-        self.socket.get().into_iter().for_each(|socket| rules.set_options(socket));
+    pub(super) fn update_rules(&self, rules: &Arc<Listener>) {
+        self.socket.get().into_iter().for_each(|socket| rules.set_socket_options(socket));
         *self.current.lock() = rules.clone();
     }
 
@@ -55,19 +55,19 @@ impl GatewayListener {
         Ok(())
     }
 
-    /// Checks that this host has the IP address, while another listener still has the port.
+    /// Checks that the IP address is local to this host. Used while another listener still occupies the port.
     pub(super) fn check_ip(&self) -> io::Result<()> {
         self.bind_to(SocketAddr::new(self.address.ip(), 0)).map(drop)
     }
 
     fn bind_to(&self, address: SocketAddr) -> io::Result<OwnedFd> {
-        let rules = self.current();
+        let rules = self.current_rules();
         let socket: OwnedFd = if rules.protocol.is_over_udp() {
             net::udp::bind(address, rules.recv_buffer_bytes, rules.send_buffer_bytes)?.into()
         } else {
             net::listen::bind_exclusive(address)?.into()
         };
-        rules.set_options(&socket);
+        rules.set_socket_options(&socket);
         Ok(socket)
     }
 }

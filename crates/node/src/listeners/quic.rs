@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use net::pipe::ClientEnd;
-use net::tls::identity::Names;
+use net::tls::identity::CertNames;
 use net::tls::listener::ServerTls;
 use parking_lot::Mutex;
 use platform::Clock;
@@ -26,33 +26,33 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::listener::Listener;
 use crate::shard::message::ShardHandle;
 
-/// Maximum bytes of datagrams that are kept of a connection before its handshake begins.
+/// Maximum bytes of datagrams that are buffered for a connection before its handshake begins.
 const INITIAL_BYTES: u64 = 16 << 10;
-/// Flow control window for a client's input, before and after the node has answered it.
+/// Flow control window for a client's input until the node first answers. `WINDOW_BYTES` applies afterwards.
 const WINDOW_BYTES_UNANSWERED: u32 = 4 << 10;
 const WINDOW_BYTES: u32 = 256 << 10;
-/// Maximum bytes to a client that await acknowledgement. Each piece of output costs some 64 bytes more.
+/// Maximum unacknowledged bytes sent to a client. Each chunk of output needs about 64 more bytes of memory.
 const SEND_BYTES: u64 = 128 << 10;
 /// Maximum bytes that are relayed at once.
 const CHUNK_BYTES: usize = 16 << 10;
-/// Number of unfinished handshakes from which on clients must validate their address (Retry).
+/// Number of unfinished handshakes at which new clients must validate their address (QUIC Retry).
 const RETRY_FROM: usize = 64;
 /// Maximum number of unfinished handshakes. Further clients get no answer and try again.
 const HANDSHAKES_MAX: usize = 1024;
-/// A silent client is disconnected after the first time. A live one answers the keep-alive packets of the second interval,
-/// whatever its MQTT keep-alive is. They also keep NAT mappings open.
+/// Time after which a silent client is disconnected. A live client answers the QUIC keep-alive packets that are sent every
+/// `KEEP_ALIVE`, whatever its MQTT keep-alive is. These packets also keep NAT mappings open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
-/// Time for a client to acknowledge the last bytes.
+/// Time that a client has to acknowledge the last bytes before the connection is closed.
 const LINGER: Duration = Duration::from_secs(2);
 /// Time for closing an endpoint when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The threads of all QUIC listeners. They start with the first one.
+/// The thread pool of all QUIC listeners. It starts when the first QUIC listener opens.
 #[derive(Default)]
-pub struct Threads(OnceLock<Runtime>);
+pub struct QuicRuntime(OnceLock<Runtime>);
 
-impl Threads {
+impl QuicRuntime {
     fn runtime(&self, count: usize) -> Result<&Runtime, String> {
         if let Some(runtime) = self.0.get() {
             return Ok(runtime);
@@ -64,29 +64,29 @@ impl Threads {
     }
 }
 
-impl Drop for Threads {
+impl Drop for QuicRuntime {
     fn drop(&mut self) {
-        // A plain drop would wait, and it may run on the control thread.
+        // Shut down in the background: a plain drop would block, possibly on the control thread.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// A UDP port. It outlives a stop or a move of its listener, as the clients still use it.
-pub struct Port {
+/// A UDP port for QUIC. It stays bound after its listener stops or moves, because connected clients still use it.
+pub struct QuicPort {
     pub address: SocketAddr,
     /// The socket, with the sizes that the system has chosen for its receive and send buffers.
     socket: OnceLock<(UdpSocket, [usize; 2])>,
     endpoint: Mutex<Option<Endpoint>>,
-    /// The rules for new clients. Without any they are refused.
+    /// The listener whose rules apply to new clients. While this is `None`, new clients are refused.
     listener: Arc<Mutex<Option<Arc<Listener>>>>,
 }
 
-impl Port {
+impl QuicPort {
     /// Returns a port that is not bound yet.
-    pub fn new(address: SocketAddr) -> Port {
-        Port { address, socket: OnceLock::new(), endpoint: Mutex::default(), listener: Arc::default() }
+    pub fn new(address: SocketAddr) -> QuicPort {
+        QuicPort { address, socket: OnceLock::new(), endpoint: Mutex::default(), listener: Arc::default() }
     }
 
     pub fn is_bound(&self) -> bool {
@@ -108,13 +108,13 @@ impl Port {
     /// Accepts clients by the rules of this listener from now on.
     pub fn open(
         &self,
-        threads: &Threads,
+        threads: &QuicRuntime,
         listener: &Arc<Listener>,
         shards: &[ShardHandle],
     ) -> Result<(), String> {
         let (socket, [recv_bytes, send_bytes]) = self.socket.get().ok_or("the port is not bound")?;
-        let config = config(listener, None)?;
-        // Clients can be served without these options.
+        let config = quic_server_config(listener, None)?;
+        // Ignore errors: clients can be served without these socket options.
         let _ = SockRef::from(socket).set_recv_buffer_size(listener.recv_buffer_bytes.unwrap_or(*recv_bytes));
         let _ = SockRef::from(socket).set_send_buffer_size(listener.send_buffer_bytes.unwrap_or(*send_bytes));
         *self.listener.lock() = Some(listener.clone());
@@ -142,7 +142,7 @@ impl Port {
         Ok(())
     }
 
-    /// Stops accepting clients, unless other rules have replaced these.
+    /// Stops accepting clients, unless a newer version of the listener has replaced `listener` on this port.
     pub fn close(&self, listener: &Arc<Listener>) {
         self.listener.lock().take_if(|current| Arc::ptr_eq(current, listener));
     }
@@ -152,7 +152,7 @@ impl Port {
     }
 
     /// Gives the connections time to end by themselves, then closes them.
-    pub async fn end(&self) {
+    pub async fn close_connections(&self) {
         let Some(endpoint) = self.endpoint.lock().take() else { return };
         let ending = async {
             while endpoint.open_connections() > 0 {
@@ -165,9 +165,9 @@ impl Port {
     }
 }
 
-impl Drop for Port {
+impl Drop for QuicPort {
     fn drop(&mut self) {
-        // That ends the acceptor, which holds the socket too.
+        // Closing the endpoint ends the acceptor task, which also holds the socket.
         if let Some(endpoint) = self.endpoint.get_mut() {
             endpoint.close(VarInt::from_u32(0), b"");
         }
@@ -175,7 +175,10 @@ impl Drop for Port {
 }
 
 /// Returns the configuration for new connections. `base` holds the key for tokens that clients may still present.
-fn config(listener: &Listener, base: Option<&quinn::ServerConfig>) -> Result<quinn::ServerConfig, String> {
+fn quic_server_config(
+    listener: &Listener,
+    base: Option<&quinn::ServerConfig>,
+) -> Result<quinn::ServerConfig, String> {
     let tls = listener.tls.as_ref().and_then(|tls| tls.load_full());
     let Some(ServerTls::Quic(tls)) = tls.as_deref() else {
         return Err("the listener has no certificates".into());
@@ -217,17 +220,17 @@ struct Acceptor {
     handshakes: Arc<AtomicUsize>,
 }
 
-/// Counts an unfinished handshake until it is dropped.
-struct Handshake(Arc<AtomicUsize>);
+/// Guard that counts one unfinished handshake until it is dropped.
+struct HandshakeGuard(Arc<AtomicUsize>);
 
-impl Handshake {
-    fn begin(count: &Arc<AtomicUsize>) -> Handshake {
+impl HandshakeGuard {
+    fn begin(count: &Arc<AtomicUsize>) -> HandshakeGuard {
         count.fetch_add(1, Ordering::Relaxed);
-        Handshake(count.clone())
+        HandshakeGuard(count.clone())
     }
 }
 
-impl Drop for Handshake {
+impl Drop for HandshakeGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -244,62 +247,63 @@ impl Acceptor {
                 continue;
             };
             if handshakes >= RETRY_FROM && incoming.may_retry() {
-                // It fails only if the client has validated its address already.
+                // `retry` fails only if the client has already validated its address.
                 let _ = incoming.retry();
                 continue;
             }
-            // An unanswered client tries again, so this works like a backlog.
+            // Ignore the attempt: a client without an answer tries again, so this works like a TCP backlog.
             if handshakes >= HANDSHAKES_MAX || !listener.may_accept(second) {
                 incoming.ignore();
                 continue;
             }
-            if let Err(cause) = listener.admit(peer.ip(), second) {
+            if let Err(cause) = listener.admit_connection(peer.ip(), second) {
                 tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
                 incoming.refuse();
                 continue;
             }
-            let begun = config(&listener, Some(&self.base))
+            let begun = quic_server_config(&listener, Some(&self.base))
                 .and_then(|config| incoming.accept_with(Arc::new(config)).map_err(|why| why.to_string()));
             match (begun, shards.next()) {
                 (Ok(connecting), Some(shard)) => {
-                    let handshake = Handshake::begin(&self.handshakes);
-                    let client = Client { listener, shard: shard.clone(), peer };
+                    let handshake = HandshakeGuard::begin(&self.handshakes);
+                    let client = QuicClient { listener, shard: shard.clone(), peer };
                     tokio::spawn(client.serve(connecting, handshake));
                 }
                 (Err(error), _) => {
                     tracing::debug!(listener = %listener.id, %peer, error, "a client was refused");
-                    listener.release("ssl_error");
+                    listener.release_connection("ssl_error");
                 }
-                (Ok(_), None) => listener.release("closed"),
+                (Ok(_), None) => listener.release_connection("closed"),
             }
         }
     }
 }
 
-/// A client during its QUIC connection.
-struct Client {
+/// One client of a QUIC listener, for the lifetime of its connection.
+struct QuicClient {
     listener: Arc<Listener>,
     /// The shard that reads the CONNECT.
     shard: ShardHandle,
     peer: SocketAddr,
 }
 
-impl Client {
-    async fn serve(self, connecting: Connecting, handshake: Handshake) {
+impl QuicClient {
+    async fn serve(self, connecting: Connecting, handshake: HandshakeGuard) {
         match self.connect(connecting, handshake).await {
             Ok((connection, send, recv, pipe)) => {
                 relay(&connection, send, recv, &pipe).await;
                 connection.close(VarInt::from_u32(0), b"");
             }
-            Err(cause) => self.listener.release(cause),
+            Err(cause) => self.listener.release_connection(cause),
         }
     }
 
-    /// Performs the handshake and hands the client to a shard. From then on the shard counts its end.
+    /// Performs the handshake and passes the client to a shard. The shard then updates the listener's counters when the
+    /// client leaves.
     async fn connect(
         &self,
         connecting: Connecting,
-        handshake: Handshake,
+        handshake: HandshakeGuard,
     ) -> Result<(Connection, SendStream, RecvStream, ClientEnd), &'static str> {
         let handshake_failed = |error: quinn::ConnectionError| {
             tracing::debug!(listener = %self.listener.id, peer = %self.peer, %error, "a client was refused");
@@ -315,18 +319,24 @@ impl Client {
             .await
             .map_err(|_| "idle_timeout")?
             .map_err(|_| "tcp_closed")?;
-        let pipe = self.shard.connect(self.listener.clone(), self.peer, self.names(&connection), None);
+        let pipe = self.shard.connect_via_pipe(
+            self.listener.clone(),
+            self.peer,
+            self.certificate_names(&connection),
+            None,
+        );
         Ok((connection, send, recv, pipe))
     }
 
     /// Returns the names in the client's certificate.
-    fn names(&self, connection: &Connection) -> Option<Arc<Names>> {
+    fn certificate_names(&self, connection: &Connection) -> Option<Arc<CertNames>> {
         let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-        chain.first().map(|der| Arc::new(self.listener.identity.of_certificate(der)))
+        chain.first().map(|der| Arc::new(self.listener.identity.names_from_certificate(der)))
     }
 }
 
-/// Relays bytes in both directions until the shard has closed the connection and the client has got everything, or is gone.
+/// Relays bytes in both directions until the shard has closed the connection and the client has received all output or is
+/// gone.
 async fn relay(connection: &Connection, mut send: SendStream, mut recv: RecvStream, pipe: &ClientEnd) {
     let input = async {
         while let Ok(Some(chunk)) = recv.read_chunk(CHUNK_BYTES, true).await {
@@ -334,7 +344,7 @@ async fn relay(connection: &Connection, mut send: SendStream, mut recv: RecvStre
                 break;
             }
         }
-        // The shard answers by closing its side.
+        // Signal the end of input to the shard, which then closes its side of the pipe.
         pipe.finish();
         std::future::pending::<()>().await;
     };
@@ -354,7 +364,8 @@ async fn relay_output(connection: &Connection, send: &mut SendStream, pipe: &Cli
     let mut is_answered = false;
     while let Ok(bytes) = pipe.receive().await {
         for chunk in bytes.chunks(CHUNK_BYTES) {
-            // A client that takes no output could keep the connection for ever, as flow control has no time limit.
+            // Limit the wait after the shard closes: a client that stops reading could otherwise keep the connection open
+            // forever.
             let overdue = async {
                 pipe.closed().await;
                 tokio::time::sleep(LINGER).await;

@@ -8,16 +8,16 @@ use arc_swap::ArcSwapOption;
 use config::{ListenAddress, Protocol, Rate, Settings, Zone};
 use net::tls::TlsError;
 use net::tls::client_auth::{ClientAuth, RevocationLists};
-use net::tls::identity::Identity;
+use net::tls::identity::CertNameMapping;
 use net::tls::listener::{ListenerTls, OcspStapling, ServerTls};
-use net::websocket::{Content, Origins, WebRules};
+use net::websocket::{AllowedOrigins, InnerProtocol, WebSocketRules};
 use parking_lot::Mutex;
 
 use crate::listener::Listener;
 use crate::shard::flapping::FlappingPolicy;
 use crate::shard::rate_limit::{RateLimits, TokenBucket};
 
-pub(super) fn listener(
+pub(super) fn build_listener(
     settings: &Settings,
     from: &config::Listener,
     tls: Option<Arc<ArcSwapOption<ServerTls>>>,
@@ -25,20 +25,20 @@ pub(super) fn listener(
     shards: usize,
 ) -> Listener {
     let web = from.websocket.as_ref().map(|web| {
-        Arc::new(WebRules {
+        Arc::new(WebSocketRules {
             path: web.path.clone(),
             subprotocols: web.subprotocols.clone(),
             subprotocol_required: web.fail_if_no_subprotocol,
             message_bytes_max: web.max_frame_size.map_or(1 << 24, |bytes| bytes as usize),
-            origins: web
-                .origins
-                .as_ref()
-                .map(|origins| Origins { allowed: origins.allowed.clone(), absence: origins.allow_absence }),
-            // These headers are ignored if the load balancer sends a PROXY header.
-            address_header: header(&web.proxy_address_header, from),
-            port_header: header(&web.proxy_port_header, from),
+            origins: web.origins.as_ref().map(|origins| AllowedOrigins {
+                allowed: origins.allowed.clone(),
+                absence: origins.allow_absence,
+            }),
+            // The forwarded address and port headers are ignored if the load balancer sends a PROXY protocol header.
+            address_header: forwarded_header_name(&web.proxy_address_header, from),
+            port_header: forwarded_header_name(&web.proxy_port_header, from),
             compression: web.compression,
-            content: if from.gateway.is_some() { Content::Stomp } else { Content::Mqtt },
+            content: if from.gateway.is_some() { InnerProtocol::Stomp } else { InnerProtocol::Mqtt },
         })
     });
     Listener {
@@ -51,7 +51,7 @@ pub(super) fn listener(
                 let gateway = from.gateway.map(|kind| broker::Gateway::new(kind, from.publish_qos));
                 Arc::new(broker::Endpoint { id: from.full_name(), address, gateway })
             }
-            config::ListenAddress::Path(_) => broker::Endpoint::named(&from.full_name()),
+            config::ListenAddress::Path(_) => broker::Endpoint::from_listener_id(&from.full_name()),
         },
         versions: Arc::default(),
         backlog: from.backlog,
@@ -81,7 +81,7 @@ pub(super) fn listener(
             FlappingPolicy { connects_max, within, banned_for }
         }),
         zone: Arc::clone(&from.zone),
-        identity: Identity {
+        identity: CertNameMapping {
             is_login: from.tls.as_ref().is_some_and(|tls| tls.certificate_is_login),
             username: from.peer_cert_as_username,
             client_id: from.peer_cert_as_clientid,
@@ -96,7 +96,7 @@ pub(super) fn listener(
 /// Message quotas that all connections of a zone share, over all its listeners, by the name of the zone.
 pub(super) type RoutingQuotas = BTreeMap<String, (Rate, Arc<Mutex<TokenBucket>>)>;
 
-/// A quota with the same rate as before keeps its tokens.
+/// Builds the message quotas of all zones. A quota whose rate is unchanged keeps its token bucket from `before`.
 pub(super) fn routing_quotas(settings: &Settings, before: &RoutingQuotas) -> RoutingQuotas {
     let quota = |zone: &Zone| {
         let rate = zone.overall_messages_routing?;
@@ -107,7 +107,7 @@ pub(super) fn routing_quotas(settings: &Settings, before: &RoutingQuotas) -> Rou
 }
 
 /// Returns the name of a header with the client's address or port; empty if it must be ignored.
-fn header(name: &str, from: &config::Listener) -> String {
+fn forwarded_header_name(name: &str, from: &config::Listener) -> String {
     if from.proxy_protocol.is_some() { String::new() } else { name.to_owned() }
 }
 
@@ -117,8 +117,8 @@ pub(super) fn invalid_gateways(settings: &Settings) -> Vec<(String, String)> {
     invalid.map(|gateway| (gateway.kind.plugin().to_owned(), gateway.faults.join("; "))).collect()
 }
 
-/// Returns true if two listeners cannot both have their addresses.
-pub(super) fn are_rivals(a: &config::Listener, b: &config::Listener) -> bool {
+/// Returns true if two different listeners have conflicting addresses.
+pub(super) fn have_address_conflict(a: &config::Listener, b: &config::Listener) -> bool {
     a.full_name() != b.full_name()
         && a.protocol.is_over_udp() == b.protocol.is_over_udp()
         && overlap(&a.address, &b.address)
@@ -126,7 +126,7 @@ pub(super) fn are_rivals(a: &config::Listener, b: &config::Listener) -> bool {
 
 pub(super) fn overlap(a: &ListenAddress, b: &ListenAddress) -> bool {
     match (a, b) {
-        (ListenAddress::Socket(a), ListenAddress::Socket(b)) => net::listen::overlap(*a, *b),
+        (ListenAddress::Socket(a), ListenAddress::Socket(b)) => net::listen::addresses_conflict(*a, *b),
         _ => a == b,
     }
 }
@@ -134,16 +134,16 @@ pub(super) fn overlap(a: &ListenAddress, b: &ListenAddress) -> bool {
 /// Listeners that cannot open, with a message for each.
 #[derive(Default)]
 pub struct UnusableListeners {
-    /// These keep the node from starting.
+    /// Faults that prevent the node from starting.
     pub fatal: Vec<String>,
-    /// These stay closed while the others serve.
+    /// Faults that keep one listener closed while the other listeners serve.
     pub closed: Vec<String>,
 }
 
 impl UnusableListeners {
     /// Checks the TLS files of the settings, and the gateways. No fault of a gateway is fatal.
-    pub fn of(settings: &Settings) -> UnusableListeners {
-        let mut found = UnusableListeners::by_tls(settings, &settings.listeners);
+    pub fn from_settings(settings: &Settings) -> UnusableListeners {
+        let mut found = UnusableListeners::check_tls_files(settings, &settings.listeners);
         if found.closed.len() == settings.listeners.len() {
             found.fatal.append(&mut found.closed);
         }
@@ -151,11 +151,14 @@ impl UnusableListeners {
             .closed
             .extend(invalid_gateways(settings).iter().map(|(plugin, why)| format!("{plugin}: {why}")));
         for gateway in &settings.gateways {
-            let UnusableListeners { fatal, closed } = UnusableListeners::by_tls(settings, &gateway.listeners);
+            let UnusableListeners { fatal, closed } =
+                UnusableListeners::check_tls_files(settings, &gateway.listeners);
             found.closed.extend([fatal, closed].concat());
         }
         for (at, from) in settings.all_listeners().enumerate().skip(settings.listeners.len()) {
-            if let Some(rival) = settings.all_listeners().take(at).find(|other| are_rivals(from, other)) {
+            if let Some(rival) =
+                settings.all_listeners().take(at).find(|other| have_address_conflict(from, other))
+            {
                 let (name, rival) = (from.full_name(), rival.full_name());
                 found
                     .closed
@@ -165,8 +168,8 @@ impl UnusableListeners {
         found
     }
 
-    /// Files that the first start creates may be missing.
-    fn by_tls(settings: &Settings, listeners: &[config::Listener]) -> UnusableListeners {
+    /// Checks the TLS files of the listeners. Files that the first start of the node creates may be missing.
+    fn check_tls_files(settings: &Settings, listeners: &[config::Listener]) -> UnusableListeners {
         let created = settings.certificate_dirs();
         let is_created_later = |file: &Path| created.iter().any(|dir| !dir.exists() && file.starts_with(dir));
         let mut found = UnusableListeners::default();
@@ -178,7 +181,9 @@ impl UnusableListeners {
             let message = |why: &dyn std::fmt::Display| {
                 format!("{} listener on {}: {why}", from.full_name(), from.address)
             };
-            match tls_settings(tls, from.protocol).map(|tls| tls.config(from.protocol == Protocol::Quic)) {
+            match tls_settings(tls, from.protocol)
+                .map(|tls| tls.build_config(from.protocol == Protocol::Quic))
+            {
                 Ok(Ok(_)) => {}
                 Ok(Err(why @ TlsError::File { .. })) => found.closed.push(message(&why)),
                 Ok(Err(why @ TlsError::Config(_))) => found.fatal.push(message(&why)),

@@ -1,5 +1,6 @@
-//! A journal that another history has replaced waits in `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its
-//! [`Fork`]. This thread proposes its contents, and removes it when all are applied. After a crash it begins anew (ADR 0034).
+//! Imports a journal that another Raft history has replaced. It waits in `data/replica.import/TIME-INDEX-ADDRESS`, where the
+//! last two numbers are its [`Fork`]. This thread proposes its contents and removes it when all are applied; a crash
+//! restarts the import (ADR 0034).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -8,36 +9,36 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, thread};
 
-use broker::replicated::Remainder;
+use broker::replicated::DivergedState;
 use consensus::{Blob, Bytes, Effect, Fork};
 use store::segments::Segments;
 use tokio::sync::oneshot;
 
-use super::journal::{new_backup, recover};
-use super::message::{Progress, ReplicaMessage, Tell};
+use super::journal::{create_backup_dir, recover};
+use super::message::{ImportCounts, ReplicaMessage, ReplicaSender};
 use crate::shard::message::Reply;
 
 const DIR: &str = "replica.import";
-/// Pauses while the Raft log takes no import, and after an error.
+/// Polling interval while the Raft log accepts no import. `RETRY_AFTER` is the delay after an error.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) fn set_aside(journal: &Path, Fork { index, address }: Fork) -> io::Result<()> {
+pub(super) fn set_aside_for_import(journal: &Path, Fork { index, address }: Fork) -> io::Result<()> {
     let all = journal.with_file_name(DIR);
     let new = all.join("new");
     if new.exists() {
         fs::remove_dir_all(&new)?;
     }
-    store::segments::link(journal, &new)?;
+    store::segments::hard_link_journal(journal, &new)?;
     fs::rename(new, all.join(format!("{}-{index}-{address}", platform::Clock::epoch().0)))?;
     all.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
-/// `wake` signals a new journal.
-pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &Tell) {
+/// Imports all waiting journals, then waits until `wake` signals a new journal.
+pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &ReplicaSender) {
     loop {
-        while let Some((dir, fork)) = waiting(data_dir).pop_first() {
-            match import(data_dir, &dir, fork, tell) {
+        while let Some((dir, fork)) = pending_journals(data_dir).pop_first() {
+            match import_journal(data_dir, &dir, fork, tell) {
                 Ok(()) => tell(ReplicaMessage::ImportProgress(None)),
                 Err(error) => {
                     tracing::warn!(%error, "the import of earlier sessions of this node is interrupted, trying again");
@@ -52,7 +53,7 @@ pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &Tell) {
 }
 
 /// The journals that are not imported yet, the oldest first.
-pub(super) fn waiting(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
+pub(super) fn pending_journals(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
     let journal = |entry: fs::DirEntry| {
         let name = entry.file_name();
         let (index, address) = name.to_str()?.split_once('-')?.1.split_once('-')?;
@@ -61,14 +62,14 @@ pub(super) fn waiting(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
     fs::read_dir(data_dir.join(DIR)).into_iter().flatten().flatten().filter_map(journal).collect()
 }
 
-fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()> {
-    tell(ReplicaMessage::ImportProgress(Some(Progress { done: 0, total: 0 })));
-    let keep = || store::segments::link(dir, &new_backup(data_dir)?.join("replica"));
-    let read = read(dir, fork);
+fn import_journal(data_dir: &Path, dir: &Path, fork: Fork, tell: &ReplicaSender) -> io::Result<()> {
+    tell(ReplicaMessage::ImportProgress(Some(ImportCounts { done: 0, total: 0 })));
+    let keep = || store::segments::hard_link_journal(dir, &create_backup_dir(data_dir)?.join("replica"));
+    let read = read_set_aside_journal(dir, fork);
     platform::allocator::release_free_memory();
     tell(ReplicaMessage::ImportRead);
     let (mut segments, remainder, has_gaps) = read?;
-    let mut import = remainder.import(ask(tell, ReplicaMessage::BeginImport)?);
+    let mut import = remainder.into_import(ask_until_accepted(tell, ReplicaMessage::BeginImport)?);
     let (mut messages, mut damaged) = (0, 0);
     while let Some(draft) = import.next() {
         let read = segments.catalog.read(&draft.blobs.iter().map(Blob::range).collect::<Vec<_>>())?;
@@ -81,8 +82,8 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
         messages += contents.len();
         damaged += contents.iter().filter(|bytes| bytes.is_none()).count();
         let proposal = (draft.finish)(contents);
-        ask(tell, |reply| ReplicaMessage::Import(proposal.clone(), reply))?;
-        tell(ReplicaMessage::ImportProgress(Some(Progress { done: import.done, total: import.total })));
+        ask_until_accepted(tell, |reply| ReplicaMessage::Import(proposal.clone(), reply))?;
+        tell(ReplicaMessage::ImportProgress(Some(ImportCounts { done: import.done, total: import.total })));
     }
     if damaged > 0 || has_gaps {
         keep()?;
@@ -96,10 +97,10 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
     fs::remove_dir_all(dir)
 }
 
-/// Reads a journal that was set aside. The last result is true if it lacks records.
-fn read(dir: &Path, fork: Fork) -> io::Result<(Segments, Remainder, bool)> {
+/// Reads a journal that was set aside for import. The returned flag is true if records are missing.
+fn read_set_aside_journal(dir: &Path, fork: Fork) -> io::Result<(Segments, DivergedState, bool)> {
     let (mut segments, mut recovery) = recover(dir, 1, || Ok(()))?;
-    let remainder = recovery.final_state().since(fork);
+    let remainder = recovery.final_state().diverged_since(fork);
     for effect in recovery.take_effects() {
         if let Effect::Append(address, record) = effect {
             segments.append(address, &record);
@@ -109,8 +110,11 @@ fn read(dir: &Path, fork: Fork) -> io::Result<(Segments, Remainder, bool)> {
     Ok((segments, remainder, recovery.is_damaged()))
 }
 
-/// Asks until the Raft log is ready for it.
-fn ask<T>(tell: &Tell, query: impl Fn(Reply<Option<T>>) -> ReplicaMessage) -> io::Result<T> {
+/// Repeats an import request until the replica accepts it.
+fn ask_until_accepted<T>(
+    tell: &ReplicaSender,
+    query: impl Fn(Reply<Option<T>>) -> ReplicaMessage,
+) -> io::Result<T> {
     loop {
         let (reply, answer) = oneshot::channel();
         tell(query(reply));

@@ -1,5 +1,5 @@
-//! The journal of the replica in `data/replica` (ADR 0033). One thread appends to it, one writes checkpoints and compacts, and one
-//! reads, so that none waits for the others.
+//! The journal of the replica in `data/replica` (ADR 0033). One thread appends to it, one writes checkpoints and compacts,
+//! and one reads, so that no thread waits for the others.
 
 mod checkpoints;
 mod conversion;
@@ -20,15 +20,15 @@ use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
 
 use super::imports;
-use super::message::Tell;
-use writer::Writer;
+use super::message::ReplicaSender;
+use writer::JournalWriter;
 
 const DIR: &str = "replica";
 const _: () = assert!(segments::HEADER_BYTES as u64 == consensus::RECORD_HEADER_BYTES);
 
-pub enum Job {
+pub enum JournalJob {
     Effect(Effect),
-    /// Called when the earlier jobs are done.
+    /// A callback that runs when all earlier jobs are done.
     Barrier(Callback),
 }
 
@@ -40,41 +40,42 @@ pub struct DiskState {
 }
 
 pub struct Journal {
-    /// The threads start with the first job.
-    unstarted: Option<Writer>,
-    threads: Option<(Sender<Vec<Job>>, Sender<Effect>)>,
+    /// The writer, until the first job starts the journal threads.
+    unstarted: Option<JournalWriter>,
+    threads: Option<(Sender<Vec<JournalJob>>, Sender<Effect>)>,
     state: Arc<Mutex<DiskState>>,
 }
 
 impl Journal {
     /// # Errors
-    /// The reason why the node cannot start.
+    /// Returns the reason why the node cannot start.
     pub fn open(data_dir: &Path, shards: usize) -> Result<(Journal, Recovery<Sessions>), String> {
         let dir = data_dir.join(DIR);
         let failure =
             |what: &str, error| format!("The replicated sessions in {} {what}: {error}", dir.display());
-        conversion::run(data_dir).map_err(|error| {
+        conversion::convert_old_journal(data_dir).map_err(|error| {
             failure("cannot be converted to format 2, which needs room for a copy", error)
         })?;
-        let keep = || new_backup(data_dir).and_then(|backup| back_up(data_dir, &backup));
+        let keep = || create_backup_dir(data_dir).and_then(|backup| back_up(data_dir, &backup));
         let (segments, mut recovery) =
             recover(&dir, shards, keep).map_err(|error| failure("cannot be read", error))?;
         if stamp::is_copy(&dir) {
-            recovery.copied();
+            recovery.mark_copied();
         }
-        for (dir, fork) in imports::waiting(data_dir) {
-            // The import reports a journal that cannot be read.
+        for (dir, fork) in imports::pending_journals(data_dir) {
+            // Skip a journal that cannot be read: the import reports that error later.
             if let Ok((_, set_aside)) = recover(&dir, 1, || Ok(())) {
                 recovery.salvage(set_aside, fork);
             }
         }
         let state = Arc::default();
-        let unstarted = Some(Writer::new(segments, data_dir, Arc::clone(&state)));
+        let unstarted = Some(JournalWriter::new(segments, data_dir, Arc::clone(&state)));
         Ok((Journal { unstarted, threads: None, state }, recovery))
     }
 
-    /// The replica limits what waits here: it takes no entries while a sync is overdue, and the shards limit their reads.
-    pub fn queue(&mut self, mut jobs: Vec<Job>, tell: impl FnOnce() -> Tell) {
+    /// Queues jobs for the journal threads. The queue stays bounded: the replica accepts no entries while a sync is overdue,
+    /// and the shards limit their reads.
+    pub fn queue_jobs(&mut self, mut jobs: Vec<JournalJob>, tell: impl FnOnce() -> ReplicaSender) {
         if let Some(writer) = self.unstarted.take_if(|_| !jobs.is_empty()) {
             self.threads = writer
                 .start(&tell())
@@ -82,10 +83,10 @@ impl Journal {
                 .ok();
         }
         let Some((writer, reader)) = &self.threads else { return };
-        for job in
-            jobs.extract_if(.., |job| matches!(job, Job::Effect(Effect::Read(..) | Effect::Repair(..))))
+        for job in jobs
+            .extract_if(.., |job| matches!(job, JournalJob::Effect(Effect::Read(..) | Effect::Repair(..))))
         {
-            if let Job::Effect(effect) = job {
+            if let JournalJob::Effect(effect) = job {
                 let _ = reader.send(effect);
             }
         }
@@ -99,7 +100,7 @@ impl Journal {
     }
 }
 
-/// Reads the journal in a directory. `keep` is called if its files cannot be used.
+/// Reads the journal in a directory. If its files are unusable, `keep` is called to back them up.
 pub(super) fn recover(
     dir: &Path,
     shards: usize,
@@ -107,7 +108,7 @@ pub(super) fn recover(
 ) -> io::Result<(Segments, Recovery<Sessions>)> {
     let segments = Segments::open(Arc::new(Catalog::open(dir)?), random())?;
     let mut recovery = Recovery::new(Sessions::new(shards, random()), segments.end);
-    match segments.catalog.checkpoint()? {
+    match segments.catalog.open_checkpoint()? {
         (Some(pieces), damaged) => {
             if damaged > 0 {
                 tracing::warn!(
@@ -116,10 +117,12 @@ pub(super) fn recover(
             }
             let mut failure = Ok(());
             let first = recovery
-                .checkpoint(pieces.map_while(|piece| piece.map_err(|error| failure = Err(error)).ok()));
+                .load_checkpoint(pieces.map_while(|piece| piece.map_err(|error| failure = Err(error)).ok()));
             let first =
                 failure.and(first.ok_or_else(|| io::Error::other("a later version has written them")))?;
-            segments.catalog.scan(first..u64::MAX, |address, record| recovery.record(address, record))?;
+            segments
+                .catalog
+                .scan(first..u64::MAX, |address, record| recovery.replay_record(address, record))?;
         }
         (None, 0) => {}
         (None, _) => {
@@ -131,24 +134,24 @@ pub(super) fn recover(
     }
     recovery.finish(segments.end);
     if segments.is_torn {
-        recovery.torn();
+        recovery.mark_torn();
     }
     Ok((segments, recovery))
 }
 
-/// Keeps the files of the journal below `backup`. It fails if one is removed or renamed meanwhile.
+/// Links the journal's files into the directory `backup`. Fails if a file is removed or renamed during the call.
 pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
     let from = data_dir.join(DIR);
-    if from.exists() { segments::link(&from, &backup.join(DIR)) } else { Ok(()) }
+    if from.exists() { segments::hard_link_journal(&from, &backup.join(DIR)) } else { Ok(()) }
 }
 
-pub(super) fn new_backup(data_dir: &Path) -> io::Result<PathBuf> {
+pub(super) fn create_backup_dir(data_dir: &Path) -> io::Result<PathBuf> {
     let dir = data_dir.join("backup").join(platform::Clock::epoch().0.to_string());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).map(|()| dir)
 }
 
-/// Starts a thread that ends with its sender.
-pub(super) fn spawn<T: Send + 'static>(
+/// Starts a thread with an inbox. The thread ends when the returned sender is dropped.
+pub(super) fn spawn_with_inbox<T: Send + 'static>(
     name: &str,
     run: impl FnOnce(Receiver<T>) + Send + 'static,
 ) -> io::Result<Sender<T>> {

@@ -2,76 +2,79 @@
 
 use std::sync::Arc;
 
-use broker::replicated::{Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Known};
+use broker::replicated::{
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, RequestBatch, SurvivingQueues,
+};
 use broker::routes::Destination;
-use consensus::{Bytes, Fork, NodeKey, Standing};
+use consensus::{Bytes, Fork, MemberState, NodeKey};
 
 use crate::shard::message::Reply;
 
 /// The cluster as the control thread sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View {
+pub struct ClusterView {
     pub own: NodeKey,
     pub name: String,
     pub incarnation: u64,
-    pub others: Vec<Other>,
+    pub others: Vec<OtherNode>,
 }
 
-/// Another node, or a former one.
+/// Another current or former member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Other {
+pub struct OtherNode {
     pub key: NodeKey,
     pub name: String,
-    pub standing: Standing,
+    pub standing: MemberState,
     pub destination: Option<Destination>,
-    /// It runs a version without replicated sessions.
+    /// True if the node runs a release without replicated sessions.
     pub is_old: bool,
 }
 
-/// Filters, each with the name of a node.
+/// Iterator over routes: each is a topic filter with the name of a node.
 pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
 
 /// A message to the replica.
 pub enum ReplicaMessage {
-    Batch(Batch),
-    View(Box<View>),
-    /// The answers to effects.
+    Batch(RequestBatch),
+    View(Box<ClusterView>),
+    /// The journal is synced up to this address. This variant and the next two report the results of disk effects.
     Synced(u64),
     WasRead(u64, Vec<Bytes>),
     CheckpointWritten(u64, bool),
-    /// These two are answered with `None` while the Raft log takes no import. A proposal is answered when it is applied.
-    BeginImport(Reply<Option<Known>>),
+    /// `BeginImport` and `Import` get `None` while the Raft log accepts no import. `Import` is answered when it is applied.
+    BeginImport(Reply<Option<SurvivingQueues>>),
     Import(Vec<u8>, Reply<Option<()>>),
-    ImportProgress(Option<Progress>),
+    ImportProgress(Option<ImportCounts>),
     ImportDamaged(usize),
-    /// The state that was set aside has left the memory.
+    /// The session state that was set aside for import has been freed from memory.
     ImportRead,
-    /// True if no import is left.
+    /// Replies true if no journal is waiting to be imported.
     HasImported(Reply<bool>),
-    /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.
+    /// The node joins or leaves a cluster; the `Fork` selects the sessions to import afterwards. Replies when the journal is
+    /// empty.
     Wipe(Option<Fork>, Reply<()>),
-    /// True once clients may connect.
+    /// Replies true once clients may connect.
     IsReady(Reply<bool>),
-    /// The node is about to stop or leave, or is not any more. True if the others can do without it.
+    /// Sets whether the node is about to stop or leave. Replies true if the other nodes can continue without this node.
     SetStopping(bool, Reply<bool>),
-    /// Asks for replicated sessions although the settings do not.
+    /// Enables replicated sessions although the settings do not.
     Want,
     IsWantedByOthers(Reply<bool>),
-    /// The node begins a Raft log although its seeds are silent. True if it was waiting for them.
+    /// Lets the node create a new Raft log although its seed nodes do not answer. Replies true if it was waiting for them.
     Found(Reply<bool>),
-    /// These two are not answered while the node changes its cluster.
-    Copies(CopyQuery, Reply<CopyAnswer>),
+    /// `Copies` and `Buffer` queries are not answered while the node joins or leaves a cluster.
+    Copies(DelayedCopyQuery, Reply<DelayedCopyAnswer>),
     Buffer(BufferQuery, Reply<BufferAnswer>),
-    /// `None` without a leader.
+    /// Replies whether this node is the Raft leader; `None` if there is no leader.
     IsLeader(Reply<Option<bool>>),
 }
 
-/// Sends a message to the replica.
-pub type Tell = Arc<dyn Fn(ReplicaMessage) + Send + Sync>;
+/// A function that sends a message to the replica.
+pub type ReplicaSender = Arc<dyn Fn(ReplicaMessage) + Send + Sync>;
 
-/// Messages of a running import.
+/// Progress of a running import, in numbers of messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct ImportCounts {
     pub done: u64,
     pub total: u64,
 }

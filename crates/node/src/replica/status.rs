@@ -7,7 +7,7 @@ use consensus::{Event, NodeKey, Now, Shortage, SlowDisk};
 use platform::format::size;
 use serde_json::json;
 
-use super::{Host, View};
+use super::{ClusterView, ReplicaHost};
 use crate::control::message::ControlHandle;
 use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
 
@@ -24,39 +24,40 @@ const DAMAGED: &str = "sessions_damaged";
 const RECOVERED: &str = "sessions_recovered";
 const QUEUE_HIGH: &str = "sessions_queue_high";
 const ALONE: &str = "sessions_alone";
-/// Queues that the message of an alarm names, and the bytes of each name.
+/// Maximum number of queues that an alarm message names. `NAME_BYTES_MAX` limits the length of each name.
 const NAMED_MAX: usize = 3;
 const NAME_BYTES_MAX: usize = 128;
-/// Milliseconds between two looks at the replica.
+/// Milliseconds between two checks of the replica's status.
 const LOOK_MS: u64 = 250;
-/// Milliseconds for which a fault has to last. The election of a leader is shorter.
+/// Milliseconds that a fault must last before its alarm is raised. A leader election takes less time.
 const LASTING_MS: u64 = 1_000;
 const REFUSED: &str = "This node refuses persistent sessions and messages for them";
 
 #[derive(Default)]
-pub struct Alarms {
+pub struct ReplicaAlarmState {
     look_at: u64,
-    /// The present faults by the names of their alarms, each with the time of the first look that found it.
+    /// The current faults by alarm name, each with the time at which it was first seen.
     faults: BTreeMap<&'static str, u64>,
-    /// The end of the Raft log at the last looks, the oldest first. A copy that lacks the oldest is behind.
+    /// The last index of the Raft log at the recent checks, oldest first. A replica that has not reached the oldest is
+    /// lagging.
     ends: [u64; (LASTING_MS / LOOK_MS) as usize],
 }
 
-impl View {
-    fn name(&self, node: NodeKey) -> String {
+impl ClusterView {
+    fn node_name(&self, node: NodeKey) -> String {
         let other = self.others.iter().find(|other| other.key == node).map(|other| &*other.name);
         other.unwrap_or(if node == self.own { &self.name } else { "an unknown node" }).to_owned()
     }
 
-    fn names(&self, nodes: &[NodeKey]) -> Vec<String> {
-        let mut names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+    fn sorted_node_names(&self, nodes: &[NodeKey]) -> Vec<String> {
+        let mut names: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
         names.sort();
         names
     }
 }
 
-impl Host {
-    /// `None` if the cluster has no replicated sessions and asks for none.
+impl ReplicaHost {
+    /// Returns the status of the replica; `None` if the cluster has no replicated sessions and none are configured.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
         let (replica, view) = self.running.as_ref()?;
         let ReplicaMetrics {
@@ -70,7 +71,7 @@ impl Host {
             has_old_rules,
             dropped,
         } = replica.metrics(now)?;
-        // A new generation may have a shorter log.
+        // Limit the index to the current end of the log, because a new generation of the Raft log may be shorter.
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
         let others = view.others.iter().filter(|o| o.standing.is_member());
@@ -84,13 +85,13 @@ impl Host {
                 consensus::Role::Waiting => Role::Waiting,
             },
             has_quorum: group.leader.is_some() && !group.is_stuck,
-            leader: group.leader.map(|leader| view.name(leader)),
-            voters: view.names(&group.voters),
-            vital_rack: view.names(&group.vital_rack),
-            copies: view.names(&current.collect::<Vec<_>>()),
+            leader: group.leader.map(|leader| view.node_name(leader)),
+            voters: view.sorted_node_names(&group.voters),
+            vital_rack: view.sorted_node_names(&group.vital_rack),
+            copies: view.sorted_node_names(&current.collect::<Vec<_>>()),
             copies_wanted: members.min(self.voters) as u64,
             is_waiting,
-            unheard: view.names(&group.unheard),
+            unheard: view.sorted_node_names(&group.unheard),
             generation: group.generation,
             term: group.term,
             applied: group.applied,
@@ -110,7 +111,7 @@ impl Host {
             unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
             import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
-            // A new log has the old rules until its first entries are applied.
+            // A new Raft log reports the old rules until its first entries are applied, so ignore that while waiting.
             has_old_rules: has_old_rules && !is_waiting && members > 1,
         })
     }
@@ -125,7 +126,7 @@ impl Host {
         self.alarms.faults.retain(|name, _| {
             let lasts = faults.iter().any(|(fault, _)| fault == name);
             if !lasts {
-                control.deactivate(name);
+                control.deactivate_alarm(name);
             }
             lasts
         });
@@ -138,7 +139,7 @@ impl Host {
         for (name, message) in faults {
             let since = *self.alarms.faults.entry(name).or_insert(now.at);
             if name == QUEUE_HIGH {
-                // This alarm has no delay, as it has to precede the drops.
+                // Raise this alarm without delay, so that it comes before messages are dropped.
                 control.update_alarm(name, json!({ "queues": queues_high }), message);
             } else if now.at >= since + LASTING_MS {
                 let details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
@@ -147,7 +148,8 @@ impl Host {
         }
     }
 
-    /// The alarms that are due, with their messages. Each that affects all clients or their data needs a row in `problems.rs`.
+    /// Returns the current alarms with their messages. An alarm that affects all clients or their data must be listed in
+    /// `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
         let Some((replica, view)) = &self.running else { return Vec::new() };
         let ReplicaMetrics { group, crowded, .. } = replica.metrics(now).unwrap_or_default();
@@ -166,24 +168,24 @@ impl Host {
                 "The {what} of {} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), \
                  and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. \
                  Make room there, or end the sessions with the longest queues",
-                view.name(node)
+                view.node_name(node)
             );
             (name, Some(message))
         });
         let faults = [
-            (NO_QUORUM, self.no_quorum(status)),
-            (NO_COPY, no_copy(status)),
-            (COPY_MISSING, copy_missing(status)),
+            (NO_QUORUM, self.no_quorum_message(status)),
+            (NO_COPY, no_copy_message(status)),
+            (COPY_MISSING, copy_missing_message(status)),
             shortage,
-            (DISK_SLOW, group.slow_disk.map(disk_slow)),
-            (QUEUE_HIGH, queue_high(crowded)),
-            (ALONE, status.is_alone.then(|| alone(view))),
-            (NOT_REPLICATED, self.not_replicated(status)),
+            (DISK_SLOW, group.slow_disk.map(disk_slow_message)),
+            (QUEUE_HIGH, queue_high_message(crowded)),
+            (ALONE, status.is_alone.then(|| running_alone_message(view))),
+            (NOT_REPLICATED, self.not_replicated_message(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
     }
 
-    fn no_quorum(&self, status: &ReplicaStatus) -> Option<String> {
+    fn no_quorum_message(&self, status: &ReplicaStatus) -> Option<String> {
         if status.is_disk_stuck {
             let error = self.journal.state().error.unwrap_or_else(|| "it takes too long".into());
             return Some(format!(
@@ -209,7 +211,7 @@ impl Host {
         })
     }
 
-    fn not_replicated(&self, status: &ReplicaStatus) -> Option<String> {
+    fn not_replicated_message(&self, status: &ReplicaStatus) -> Option<String> {
         if status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty() {
             return Some(format!(
                 "This node has no replica of the sessions yet. It waits for {}: start or upgrade these nodes, or remove them",
@@ -223,7 +225,7 @@ impl Host {
         ))
     }
 
-    pub fn report(&self, event: Event, control: &ControlHandle) {
+    pub fn report_event(&self, event: Event, control: &ControlHandle) {
         match event {
             Event::Founded => tracing::info!("this node has begun the log of replicated sessions"),
             Event::Elected { term } => tracing::info!(term, "this node leads the replicated sessions"),
@@ -243,10 +245,11 @@ impl Host {
                      subscriptions may be lost. This alarm stays until it is cleared: emqx_ctl \
                      alarms deactivate {DIVERGED}"
                 );
-                control.activate(DIVERGED, json!({}), message);
+                control.activate_alarm(DIVERGED, json!({}), message);
             }
             Event::Alone { without } => {
-                let without = self.running.as_ref().map(|(_, view)| view.name(without)).unwrap_or_default();
+                let without =
+                    self.running.as_ref().map(|(_, view)| view.node_name(without)).unwrap_or_default();
                 tracing::warn!(without, "this node goes on with the replicated sessions alone");
             }
             Event::Merged => tracing::warn!(
@@ -269,14 +272,15 @@ impl Host {
                 control.update_alarm(DAMAGED, json!({}), message);
             }
             Event::Recovered { gone } => {
-                let gone = self.running.as_ref().map(|(_, view)| view.names(&gone)).unwrap_or_default();
+                let gone =
+                    self.running.as_ref().map(|(_, view)| view.sorted_node_names(&gone)).unwrap_or_default();
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
                      until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
                     gone.join(", ")
                 );
-                control.activate(RECOVERED, json!({ "gone": gone }), message);
+                control.activate_alarm(RECOVERED, json!({ "gone": gone }), message);
             }
         }
     }
@@ -287,14 +291,14 @@ fn queue_status(queue: QueueMetrics, now: Now) -> QueueStatus {
     QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
 }
 
-fn disk_slow(SlowDisk { own_ms, others_ms, .. }: SlowDisk) -> String {
+fn disk_slow_message(SlowDisk { own_ms, others_ms, .. }: SlowDisk) -> String {
     format!(
         "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to \
          them, and its own persistent clients wait longer. Check the disk"
     )
 }
 
-fn queue_high((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String> {
+fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String> {
     let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
         (false, false) => return None,
         (true, false) => "drops its oldest messages",
@@ -313,7 +317,7 @@ fn queue_high((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String>
     ))
 }
 
-fn alone(view: &View) -> String {
+fn running_alone_message(view: &ClusterView) -> String {
     let members = view.others.iter().filter(|o| o.standing.is_member());
     format!(
         "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
@@ -322,7 +326,7 @@ fn alone(view: &View) -> String {
     )
 }
 
-fn no_copy(status: &ReplicaStatus) -> Option<String> {
+fn no_copy_message(status: &ReplicaStatus) -> Option<String> {
     if let Some(bytes) = status.unfit_snapshot_bytes {
         return Some(format!(
             "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues. \
@@ -339,7 +343,7 @@ fn no_copy(status: &ReplicaStatus) -> Option<String> {
     Some(format!("{REFUSED}: {why}. `emqx_ctl durable status` shows the progress"))
 }
 
-fn copy_missing(status: &ReplicaStatus) -> Option<String> {
+fn copy_missing_message(status: &ReplicaStatus) -> Option<String> {
     let ReplicaStatus { voters, copies, copies_wanted, unheard, generation, .. } = status;
     if *generation == 0 || copies.len() as u64 >= *copies_wanted {
         return None;

@@ -1,53 +1,53 @@
-//! The thread on which the replica takes its long turns (ADR 0061). The replica moves there and back, so only one thread has it at a
-//! time. A short turn stays on shard 0, as the two wake-ups would cost more than the turn.
+//! The thread on which the replica runs its long turns (processing steps, ADR 0061). The replica moves there and back, so
+//! only one thread has it at a time. A short turn stays on shard 0, because the two wake-ups would cost more than the turn.
 
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use broker::replicated::Output;
+use broker::replicated::ReplicaOutput;
 use cluster::NodeId;
 use consensus::{Bytes, Now};
 use platform::allocator::release_free_memory;
 
-use super::Host;
-use super::journal::spawn;
+use super::ReplicaHost;
+use super::journal::spawn_with_inbox;
 use crate::shard::message::{ShardHandle, ShardMessage};
 
-/// The arguments of [`Host::turn`].
-pub struct Turn {
-    pub host: Box<Host>,
+/// A job for the replica thread: the arguments of [`ReplicaHost::run_turn`].
+pub struct ReplicaTurn {
+    pub host: Box<ReplicaHost>,
     pub frames: Vec<(NodeId, Bytes)>,
     pub now: Now,
 }
 
 pub struct ReplicaThread {
-    /// `None` asks it to return its free memory.
-    turns: Sender<Option<Turn>>,
-    results: Receiver<(Box<Host>, Output)>,
+    /// Jobs for the replica thread. `None` asks the thread to return its free memory to the system.
+    turns: Sender<Option<ReplicaTurn>>,
+    results: Receiver<(Box<ReplicaHost>, ReplicaOutput)>,
 }
 
 impl ReplicaThread {
-    /// The shard gets a [`ShardMessage::ReplicaTurnEnded`] for each turn.
+    /// Starts the thread. It sends a [`ShardMessage::ReplicaTurnEnded`] to `shard` after each turn.
     pub fn start(shard: ShardHandle) -> io::Result<ReplicaThread> {
         let (done, results) = channel();
         let run = move |job| match job {
-            Some(Turn { mut host, frames, now }) => {
-                let output = host.turn(frames, now);
+            Some(ReplicaTurn { mut host, frames, now }) => {
+                let output = host.run_turn(frames, now);
                 let _ = done.send((host, output));
                 shard.sender.send(ShardMessage::ReplicaTurnEnded);
             }
             None => release_free_memory(),
         };
-        spawn("replica", move |jobs| jobs.into_iter().for_each(run))
+        spawn_with_inbox("replica", move |jobs| jobs.into_iter().for_each(run))
             .map(|turns| ReplicaThread { turns, results })
     }
 
-    pub fn take(&self, turn: Turn) {
+    pub fn submit_turn(&self, turn: ReplicaTurn) {
         self.turns.send(Some(turn)).expect("a panic of the thread ends the process");
     }
 
-    /// `None` until the turn has ended.
-    pub fn give_back(&self) -> Option<(Box<Host>, Output)> {
+    /// Takes the replica back, together with its output. Returns `None` while the turn is still running.
+    pub fn try_take_result(&self) -> Option<(Box<ReplicaHost>, ReplicaOutput)> {
         self.results.try_recv().ok()
     }
 

@@ -36,7 +36,7 @@ impl Running {
 
     /// Returns each topic with the first letter of its payload.
     fn content(&self) -> Vec<String> {
-        let all = self.retained.read().after(None, usize::MAX);
+        let all = self.retained.read().messages_after(None, usize::MAX);
         all.iter().map(|one| format!("{} {}", one.view().topic, char::from(one.payload()[0]))).collect()
     }
 

@@ -1,5 +1,6 @@
-//! The share of a turn for bulk transfers: reads of large messages, and long outputs (ADR 0050). They go in short steps, so small
-//! messages pass between them, and a payload is written while it is still in the CPU cache.
+//! The byte budget of each event loop iteration (turn) for bulk transfers: reads of large messages, and long outputs (ADR
+//! 0050). They go in short steps, so small messages pass between them, and a payload is written while it is still in the CPU
+//! cache.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,36 +9,36 @@ use mqtt::Now;
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::LARGE_PAYLOAD_BYTES;
 
-/// Bytes after which a turn without other work begins no further read or write.
+/// Minimum bulk budget of a loop iteration in bytes. Once the budget is used, no further bulk read or write starts.
 const TURN_BYTES_MIN: usize = 64 << 10;
-/// Bytes whose transfer takes about as long as a small message. A turn gets so many more for each, up to the maximum.
+/// Bytes whose transfer takes about as long as one small message. Each small message adds this much to the bulk budget.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 const TURN_BYTES_MAX: usize = 1 << 20;
-/// Most bytes that frames add to the budgets of the next turns. Their output is only estimated.
+/// Maximum bytes that forwarded frames add to the write budgets of later iterations. Their output size is only an estimate.
 const FRAME_BYTES_MAX: usize = 4 * TURN_BYTES_MAX;
-/// A connection counts as bulk from a read of this size on, if it has large payloads.
+/// Minimum size of a read for a connection with large payloads to count as a bulk transfer.
 const BULK_READ_BYTES: usize = 16 << 10;
 
-/// The connections that wait for a step, and the budget of this turn.
+/// The connections that wait for a bulk read or write, and the byte budget of the current loop iteration.
 #[derive(Default)]
-pub struct Bulk {
+pub struct BulkScheduler {
     pub inputs: VecDeque<u32>,
     pub outputs: VecDeque<u32>,
-    pub links: BTreeMap<Destination, LinkQueue>,
+    pub links: BTreeMap<Destination, PausedPublishers>,
     /// Bytes that the last reads have added to the outputs. They are written before the next read.
     debt: usize,
-    /// The last turn has left out its reads.
+    /// True if the last loop iteration skipped its bulk reads.
     has_yielded: bool,
-    /// The shard's work, without the part that has earned this turn a budget.
+    /// Baseline of the shard's work counter. Work above this baseline increases the bulk budget of the current iteration.
     work: u64,
     read_bytes: usize,
-    /// Bytes that frames may have added to the outputs, and that are not written yet.
+    /// Estimated bytes that forwarded frames have added to the outputs and that are not written yet.
     frame_bytes: usize,
 }
 
-impl Bulk {
-    /// Returns all work of a shard so far, in small messages: from the messages in both directions, and the bytes of clients.
-    pub fn work(messages: u64, bytes_received: u64) -> u64 {
+impl BulkScheduler {
+    /// Converts a shard's message count (both directions) and received bytes into work units. One unit is a small message.
+    pub fn work_units(messages: u64, bytes_received: u64) -> u64 {
         messages + bytes_received / BYTES_PER_MESSAGE as u64
     }
 
@@ -48,7 +49,7 @@ impl Bulk {
         }
     }
 
-    /// Returns the bytes to read in this turn. Small messages leave first, but never hold up two turns in a row.
+    /// Returns the bulk bytes to read in this iteration. Small messages go first, but never block two iterations in a row.
     pub fn read_budget(&mut self, work: u64) -> usize {
         if self.outputs.is_empty() {
             self.debt = 0;
@@ -57,26 +58,28 @@ impl Bulk {
         if self.has_yielded { 0 } else { self.budget(work) }
     }
 
-    /// Notes a step of reading, with its own work and the output that it has caused.
-    pub fn has_read(&mut self, bytes: usize, work: u64, output_bytes: usize) {
+    /// Records one bulk read, with the work units and the output bytes that it has caused.
+    pub fn record_read(&mut self, bytes: usize, work: u64, output_bytes: usize) {
         self.work += work;
         self.read_bytes += bytes;
         self.debt += bytes.max(output_bytes);
     }
 
-    /// Notes frames of a sibling or a peer. Frames do not wait for the outputs, so the budget has to cover all their deliveries.
-    pub fn has_frames(&mut self, bytes: usize, deliveries: u64) {
+    /// Records frames from another shard or node. Frames are not throttled, so the write budget must cover all their
+    /// deliveries.
+    pub fn record_forwarded_frames(&mut self, bytes: usize, deliveries: u64) {
         let output_bytes = bytes.saturating_mul(deliveries.max(1) as usize);
         self.frame_bytes = self.frame_bytes.saturating_add(output_bytes).min(FRAME_BYTES_MAX);
     }
 
-    /// Returns the bytes to write in this turn. After a long read, small messages pass first.
+    /// Returns the bulk bytes to write in this iteration. The budget is smaller after a long read, to let small messages
+    /// pass.
     pub fn write_budget(&self, work: u64) -> usize {
         let used = if self.read_bytes > 2 * TURN_BYTES_MIN { TURN_BYTES_MIN } else { 0 };
         self.budget(work).max(self.frame_bytes.min(TURN_BYTES_MAX)) - used
     }
 
-    pub fn has_written(&mut self, bytes: usize) {
+    pub fn record_written(&mut self, bytes: usize) {
         self.debt = self.debt.saturating_sub(bytes);
         self.frame_bytes = self.frame_bytes.saturating_sub(bytes);
     }
@@ -87,10 +90,10 @@ impl Bulk {
     }
 }
 
-/// The publishers that wait for the link to one peer.
+/// The publishers that are paused because the link to one peer is congested.
 #[derive(Default)]
-pub struct LinkQueue {
-    /// Each connection with the end of its pause.
+pub struct PausedPublishers {
+    /// The paused connections, each with the time at which its pause ends.
     pub waiting: VecDeque<(u32, Now)>,
     pub last_resumed: Option<u32>,
 }
@@ -112,14 +115,14 @@ impl BulkSize {
         1 << self.0
     }
 
-    /// Returns whether the next packet will probably be read in place.
-    pub fn is_for_in_place(self) -> bool {
+    /// Returns whether the next packet will probably be read directly into the buffer of its message.
+    pub fn expects_in_place_read(self) -> bool {
         self.bytes() >= IN_PLACE_BYTES_MIN
     }
 
-    /// Notes a read that begins with a packet. A size that is only announced does not count.
+    /// Updates the size from a read that starts at a packet boundary. Only a completely received packet counts.
     #[inline]
-    pub fn note_read(&mut self, bytes: &[u8]) {
+    pub fn update_from_read(&mut self, bytes: &[u8]) {
         if (self.is_bulk() || bytes.len() >= BULK_READ_BYTES)
             && let Some(first) = mqtt::codec::announced_bytes(bytes).filter(|first| *first <= bytes.len())
         {
@@ -134,26 +137,26 @@ mod tests {
 
     #[test]
     fn the_copies_of_a_message_are_written_before_the_next_one_is_read() {
-        let mut bulk = Bulk::default();
+        let mut bulk = BulkScheduler::default();
         assert_eq!(bulk.read_budget(0), TURN_BYTES_MIN);
-        bulk.has_read(200_000, 3, 400_000);
+        bulk.record_read(200_000, 3, 400_000);
         bulk.outputs.push_back(1);
         assert_eq!(bulk.write_budget(3), 0, "small messages pass first");
         for _ in 0..2 {
             bulk.begin_turn(3);
             assert_eq!((bulk.read_budget(3), bulk.write_budget(3)), (0, TURN_BYTES_MIN));
-            bulk.has_written(200_000);
+            bulk.record_written(200_000);
         }
         assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN, "the outputs of others hold up no reader");
     }
 
     #[test]
     fn the_outputs_keep_up_with_frames_for_several_subscribers() {
-        let mut bulk = Bulk::default();
-        bulk.has_frames(600_000, 3);
+        let mut bulk = BulkScheduler::default();
+        bulk.record_forwarded_frames(600_000, 3);
         bulk.outputs.push_back(1);
         assert_eq!(bulk.write_budget(0), TURN_BYTES_MAX);
-        bulk.has_written(1_100_000);
+        bulk.record_written(1_100_000);
         bulk.begin_turn(0);
         assert_eq!(bulk.write_budget(0), 700_000);
         bulk.outputs.clear();
@@ -163,14 +166,14 @@ mod tests {
 
     #[test]
     fn subscribers_that_take_nothing_hold_up_no_reader() {
-        let mut bulk = Bulk::default();
-        bulk.has_read(100_000, 3, 200_000);
+        let mut bulk = BulkScheduler::default();
+        bulk.record_read(100_000, 3, 200_000);
         assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN);
     }
 
     #[test]
     fn small_messages_go_first_but_starve_no_reader() {
-        let mut bulk = Bulk::default();
+        let mut bulk = BulkScheduler::default();
         let budgets = [0, 1, 2, 3].map(|turn| {
             bulk.begin_turn(turn * 1_000);
             bulk.read_budget((turn + 1) * 1_000)
@@ -182,12 +185,12 @@ mod tests {
     fn only_packets_that_have_arrived_change_the_size() {
         let (mut size, mut read) = (BulkSize::default(), vec![0; BULK_READ_BYTES]);
         read[..4].copy_from_slice(&[0x30, 0x80, 0x80, 0x40]);
-        size.note_read(&read);
+        size.update_from_read(&read);
         assert!(!size.is_bulk());
         read[2] = 0x20;
-        size.note_read(&read);
+        size.update_from_read(&read);
         assert_eq!(size.bytes(), 4096);
-        size.note_read(&[0xC0, 0]);
+        size.update_from_read(&[0xC0, 0]);
         assert!(!size.is_bulk());
     }
 }

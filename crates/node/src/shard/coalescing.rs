@@ -1,55 +1,57 @@
-//! Coalescing of wake-ups (ADR 0022, 0052). A wake-up costs half as much as the message that causes it. So a shard that hears from many
-//! clients in turn sleeps briefly between its turns, and then finds several messages.
+//! Coalescing of wake-ups (ADR 0022, 0052). A wake-up costs half as much as the message that causes it. So a shard that
+//! receives single messages from many clients sleeps briefly between loop iterations, and then handles several messages at
+//! once.
 
 use std::time::Duration;
 
 use mqtt::Now;
 use mqtt::packet::kind;
 
-/// Reads that a turn should find. A pause costs as much as two wake-ups by a socket, as it needs a timer.
+/// Target number of reads per loop iteration. A sleep needs a timer, so it costs as much as two wake-ups by a socket.
 const READS_PER_TURN: u64 = 4;
-/// Limits of the microseconds from the beginning of one turn to that of the next.
+/// Minimum and maximum time in microseconds from the start of one loop iteration to the start of the next.
 const INTERVAL_US_MIN: u64 = 200;
 const INTERVAL_US_MAX: u64 = 400;
 /// Microseconds that the kernel adds to a sleep.
 const TIMER_SLACK_US: u64 = 50;
-/// Milliseconds for which clients are counted. The count decides about the next period.
+/// Length in milliseconds of the period in which active clients are counted. The count decides whether the next period
+/// sleeps.
 const PERIOD_MS: u64 = 25;
-/// Different clients in a period from which on most pauses save a wake-up: 8,000 a second.
+/// Minimum number of distinct clients per period (8,000 a second) at which most sleeps save a wake-up.
 const CLIENTS_MIN: u32 = 200;
-/// A client with a request in every sixth turn may be waiting for each answer before it goes on. So it shortens the pauses, or
-/// forbids them.
+/// Minimum number of loop iterations per request of any one client. A client that sends more often may be waiting for each
+/// answer, so the sleeps are shortened or switched off.
 const TURNS_PER_REQUEST_MIN: u64 = 6;
-/// Milliseconds without pauses after messages had to wait for the window of their client.
+/// Milliseconds without sleeps after messages had to wait for a client's inflight window.
 const STALL_MS: u64 = 2;
 
-/// The requests of one connection in the last period in which it was heard.
+/// The number of requests of one connection in the last period in which it sent anything.
 #[derive(Clone, Copy, Default)]
-pub struct Activity {
+pub struct ClientActivity {
     period: u8,
     requests: u8,
 }
 
-/// Decides whether a shard pauses.
+/// Decides whether a shard sleeps between loop iterations to coalesce wake-ups.
 #[derive(Default)]
-pub struct Coalescing {
+pub struct WakeupCoalescer {
     period: u64,
-    /// Of this period.
+    /// Number of distinct clients that have sent something in the current period.
     clients: u32,
     reads: u64,
     most_requests: u8,
-    /// In microseconds, as the last period has decided; `None`: no pauses.
+    /// Time between loop iterations in microseconds, chosen at the end of the last period; `None`: no sleeps.
     interval: Option<u64>,
     stalls: u64,
     stalled_until: Now,
 }
 
-impl Coalescing {
-    /// Notes a read from a connected client, by its first byte.
+impl WakeupCoalescer {
+    /// Records a read from a connected client. `first` is the first byte that was read.
     #[inline]
-    pub fn hear(&mut self, client: &mut Activity, first: u8) {
+    pub fn record_read(&mut self, client: &mut ClientActivity, first: u8) {
         if client.period != self.period as u8 {
-            *client = Activity { period: self.period as u8, requests: 0 };
+            *client = ClientActivity { period: self.period as u8, requests: 0 };
             self.clients += 1;
         }
         let is_answer = matches!(first >> 4, kind::PUBACK | kind::PUBREC | kind::PUBCOMP);
@@ -58,7 +60,8 @@ impl Coalescing {
         self.reads += 1;
     }
 
-    /// Ends a turn. Returns the least time from its beginning to the next turn. `stalls`: see [`broker::Shard::window_stalls`].
+    /// Ends a loop iteration. Returns the minimum time from its start to the next one. `stalls`: see
+    /// [`broker::Shard::window_stalls`].
     pub fn end_turn(&mut self, stalls: u64, now: Now) -> Option<Duration> {
         let period = now.0 / PERIOD_MS;
         if period != self.period {
@@ -81,7 +84,8 @@ impl Coalescing {
         [wanted, INTERVAL_US_MIN].into_iter().find(|it| self.slows_no_client(*it))
     }
 
-    /// Returns whether the period has enough turns of this length for the requests of each client, and for one more.
+    /// Returns whether a period has enough iterations of this length for the busiest client's requests, plus one more
+    /// request.
     fn slows_no_client(&self, interval: u64) -> bool {
         (u64::from(self.most_requests) + 1) * TURNS_PER_REQUEST_MIN * interval <= PERIOD_MS * 1_000
     }
@@ -95,12 +99,12 @@ mod tests {
     const PUBACK: u8 = kind::PUBACK << 4;
 
     /// Runs one turn each millisecond for 100 ms. In each, so many of the devices send, and one more client sends `extra`.
-    fn pauses(devices: usize, per_turn: usize, extra: Option<u8>) -> (Coalescing, bool) {
-        let (mut shard, mut all) = (Coalescing::default(), vec![Activity::default(); devices]);
-        let (mut other, mut next, mut pause) = (Activity::default(), (0..devices).cycle(), None);
+    fn pauses(devices: usize, per_turn: usize, extra: Option<u8>) -> (WakeupCoalescer, bool) {
+        let (mut shard, mut all) = (WakeupCoalescer::default(), vec![ClientActivity::default(); devices]);
+        let (mut other, mut next, mut pause) = (ClientActivity::default(), (0..devices).cycle(), None);
         for now in 1_000..1_100 {
-            next.by_ref().take(per_turn).for_each(|device| shard.hear(&mut all[device], PUBLISH));
-            extra.into_iter().for_each(|first| shard.hear(&mut other, first));
+            next.by_ref().take(per_turn).for_each(|device| shard.record_read(&mut all[device], PUBLISH));
+            extra.into_iter().for_each(|first| shard.record_read(&mut other, first));
             pause = shard.end_turn(0, Now(now));
         }
         (shard, pause.is_some())
@@ -122,8 +126,8 @@ mod tests {
     #[test]
     fn pauses_get_shorter_with_more_reads_and_with_more_requests_of_one_client() {
         let micros = |per_turn, requests| {
-            let ((mut shard, _), mut client) = (pauses(2_000, per_turn, None), Activity::default());
-            (0..requests).for_each(|_| shard.hear(&mut client, PUBLISH));
+            let ((mut shard, _), mut client) = (pauses(2_000, per_turn, None), ClientActivity::default());
+            (0..requests).for_each(|_| shard.record_read(&mut client, PUBLISH));
             shard.end_turn(0, Now(1_100)).map(|pause| pause.as_micros())
         };
         assert_eq!([9, 16, 21, 100].map(|per_turn| micros(per_turn, 0)), [350, 210, 150, 150].map(Some));

@@ -10,51 +10,51 @@ use mqtt::{Now, Version};
 use net::stream::Stream;
 
 use super::bulk::BulkSize;
-use super::coalescing::Activity;
-use super::partial::Partial;
-use super::pending::{PendingConnection, Step};
+use super::coalescing::ClientActivity;
+use super::partial::UnhandledInput;
+use super::pending::{PendingConnection, PendingStep};
 use super::rate_limit::RateLimiter;
 use crate::listener::Listener;
 
-/// Maximum pieces of output in one system call.
+/// Maximum number of output slices in one write system call.
 const PIECES_MAX: usize = 64;
-/// Bytes of one step of reading or writing, which takes about 50 µs. A byte costs more with TLS or WebSocket.
+/// Maximum bytes of one read or write step, which takes about 50 µs. With TLS or WebSocket each byte costs more.
 const STEP_BYTES: usize = 272 << 10;
-/// Bytes that a closing connection may still send before it is dropped.
+/// Maximum bytes of input that a closing connection may still send before it is dropped.
 const LINGER_BYTES: u32 = 256 << 10;
 
 /// A connection from accept to close.
 pub struct Conn {
     pub stream: Stream,
-    pub partial: Partial,
+    pub partial: UnhandledInput,
     pub bulk_size: BulkSize,
-    pub phase: Phase,
+    pub phase: ConnectionPhase,
     /// Protocol version, known after the CONNECT.
     pub version: Version,
     pub listener: Arc<Listener>,
     /// The events that the shard's poll reports for the socket; `None`: it is not registered yet.
     pub watched: Option<Interest>,
-    /// The socket takes no more output. An event tells when it does again.
+    /// True if the socket's send buffer is full. A poll event signals when it is writable again.
     pub write_blocked: bool,
-    /// Much output was waiting. The shard is told when there is capacity again.
+    /// True if a lot of output was queued. The broker's shard is notified when there is capacity again.
     pub slow_reader: bool,
-    /// Input waits, in `partial` or in the socket, because the connection was paused.
+    /// True if unhandled input is waiting, in `partial` or in the socket, because the connection was paused.
     pub input_deferred: bool,
-    /// The connection is in the worker's read queue: input may wait that no event announces.
+    /// True if the connection is in the worker's read queue, because it may have input for which no poll event will come.
     pub in_read_queue: bool,
     /// The client has closed its side. Input that has arrived is still read.
     pub read_closed: bool,
     /// The client has closed its side, and all its input has been read.
     pub all_input_read: bool,
-    /// The last read had few bytes, so the next one may be part of a batch.
+    /// True if the last read was small, so that the next read may be part of an io_uring batch.
     pub reads_little: bool,
-    pub activity: Activity,
+    pub activity: ClientActivity,
     /// The client's sending rate against its limits, if there are any.
     pub rate_limiter: Option<Box<RateLimiter>>,
 }
 
 /// Phase of a connection.
-pub enum Phase {
+pub enum ConnectionPhase {
     /// The client has not logged in yet.
     Pending(Box<PendingConnection>),
     /// The client has logged in, and the broker's shard knows the connection.
@@ -68,9 +68,9 @@ pub enum Phase {
 pub enum FlushOutcome {
     /// The kernel has taken all output.
     Complete,
-    /// The rest is for the next step.
+    /// The byte limit of one write step was reached; the rest is written in the next step.
     Yielded,
-    /// The socket takes no more for now.
+    /// The socket's send buffer is full.
     Blocked,
     /// The connection is broken.
     Broken,
@@ -88,16 +88,16 @@ impl Conn {
         }
     }
 
-    /// The gateway that speaks for the client. It has the client's version only until the login.
+    /// Returns the gateway of the client, if any. The result includes the client's protocol version only before the login.
     pub fn gateway(&self) -> Option<broker::Gateway> {
         match &self.phase {
-            Phase::Pending(pending) => pending.endpoint(&self.listener).gateway,
-            Phase::Open | Phase::Closing { .. } => self.listener.endpoint.gateway,
+            ConnectionPhase::Pending(pending) => pending.endpoint(&self.listener).gateway,
+            ConnectionPhase::Open | ConnectionPhase::Closing { .. } => self.listener.endpoint.gateway,
         }
     }
 
-    /// Keeps more bytes of an incomplete packet. Before the login the allocation never exceeds the limit for a CONNECT.
-    pub fn keep(&mut self, bytes: &[u8]) {
+    /// Buffers more bytes of an incomplete packet. Before the login the allocation never exceeds the limit for a CONNECT.
+    pub fn buffer_partial_input(&mut self, bytes: &[u8]) {
         let capacity_max = if self.is_open() { usize::MAX } else { self.pending_bytes_max() };
         self.partial.extend(bytes, capacity_max);
     }
@@ -107,48 +107,52 @@ impl Conn {
         self.bulk_size.is_bulk() || self.partial.has_large()
     }
 
-    /// The most bytes that are read or written before other connections have their turn.
+    /// Returns the maximum number of bytes to read or write before other connections are served.
     pub fn step_bytes(&self) -> usize {
-        if self.stream.plain().is_some() { STEP_BYTES } else { STEP_BYTES / 4 }
+        if self.stream.plain_socket().is_some() { STEP_BYTES } else { STEP_BYTES / 4 }
     }
 
-    /// The most input that is kept before the login. A CONNECT that is decoded already counts too.
+    /// Returns the maximum input that is buffered before the login. An already decoded CONNECT counts against this limit.
     pub fn pending_bytes_max(&self) -> usize {
-        let decoded =
-            if let Phase::Pending(pending) = &self.phase { pending.step.decoded_bytes() } else { 0 };
+        let decoded = if let ConnectionPhase::Pending(pending) = &self.phase {
+            pending.step.decoded_bytes()
+        } else {
+            0
+        };
         self.listener.connect_bytes_max().saturating_sub(decoded)
     }
 
     pub fn is_open(&self) -> bool {
-        matches!(self.phase, Phase::Open)
+        matches!(self.phase, ConnectionPhase::Open)
     }
 
     pub fn is_closing(&self) -> bool {
-        matches!(self.phase, Phase::Closing { .. })
+        matches!(self.phase, ConnectionPhase::Closing { .. })
     }
 
-    /// Facts about the client until it has logged in.
+    /// Returns the state of the pending connection; `None` once the client has logged in or the connection is closing.
     pub fn pending(&mut self) -> Option<&mut PendingConnection> {
         match &mut self.phase {
-            Phase::Pending(pending) => Some(pending),
-            Phase::Open | Phase::Closing { .. } => None,
+            ConnectionPhase::Pending(pending) => Some(pending),
+            ConnectionPhase::Open | ConnectionPhase::Closing { .. } => None,
         }
     }
 
-    /// Notes the progress of a connection that has sent something before its login. The time for the CONNECT begins after the TLS
-    /// handshake. The upgrade request of a WebSocket may name the client's address. Returns whether the TLS handshake has just ended.
+    /// Updates a pending connection after it has sent data. The CONNECT timeout starts when the TLS handshake ends. The
+    /// upgrade request of a WebSocket may supply the client's address. Returns whether the TLS handshake has just ended.
     pub fn advance_handshake(&mut self, now: Now) -> bool {
-        let Phase::Pending(pending) = &mut self.phase else { return false };
-        let has_tls_begun = matches!(pending.step, Step::Tls) && !self.stream.is_handshaking();
+        let ConnectionPhase::Pending(pending) = &mut self.phase else { return false };
+        let has_tls_begun = matches!(pending.step, PendingStep::Tls) && !self.stream.is_handshaking();
         if has_tls_begun {
-            pending.begin(&mut self.stream, &self.listener, now);
+            pending.begin_next_step(&mut self.stream, &self.listener, now);
             // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
             if pending.names.is_none() {
                 let certificate = self.stream.peer_certificate();
-                pending.names = certificate.map(|der| Arc::new(self.listener.identity.of_certificate(&der)));
+                pending.names =
+                    certificate.map(|der| Arc::new(self.listener.identity.names_from_certificate(&der)));
             }
         }
-        if let Some(forwarded) = self.stream.forwarded() {
+        if let Some(forwarded) = self.stream.take_forwarded_address() {
             // A remote client must not claim a loopback address in a header, as access rules may trust local clients.
             let is_here = |ip: &IpAddr| ip.to_canonical().is_loopback();
             let peer = pending.peer.ip();
@@ -160,11 +164,11 @@ impl Conn {
     }
 
     /// The phase in which the last output is sent and input is discarded, until `deadline` at the latest.
-    pub fn closing(deadline: Now) -> Phase {
-        Phase::Closing { deadline, bytes_left: LINGER_BYTES }
+    pub fn closing_phase(deadline: Now) -> ConnectionPhase {
+        ConnectionPhase::Closing { deadline, bytes_left: LINGER_BYTES }
     }
 
-    /// Writes one step of `out`. Once that is empty, its buffer moves to `spare`.
+    /// Writes up to one step's worth of `out`. When `out` is empty, its buffer moves to `spare` for reuse.
     pub fn flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> FlushOutcome {
         let outcome = self.try_flush(out, spare).unwrap_or_else(|error| match error.kind() {
             io::ErrorKind::WouldBlock => FlushOutcome::Blocked,
@@ -180,11 +184,11 @@ impl Conn {
             if left == 0 {
                 return Ok(FlushOutcome::Yielded);
             }
-            let written = match out.single_piece() {
+            let written = match out.as_contiguous_slice() {
                 Some(piece) => self.stream.write(&[IoSlice::new(&piece[..piece.len().min(left)])])?,
                 None => {
                     let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
-                    let count = out.pieces(&mut pieces, left);
+                    let count = out.fill_io_slices(&mut pieces, left);
                     self.stream.write(&pieces[..count])?
                 }
             };
@@ -205,12 +209,12 @@ impl Conn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::output::Output;
+    use crate::shard::output::ConnectionOutput;
 
     /// Every idle connection costs this much: see docs/performance.md.
     #[test]
     fn a_connection_stays_small() {
         assert!(size_of::<Conn>() <= 96, "{}", size_of::<Conn>());
-        assert!(size_of::<Output>() <= 72, "{}", size_of::<Output>());
+        assert!(size_of::<ConnectionOutput>() <= 72, "{}", size_of::<ConnectionOutput>());
     }
 }

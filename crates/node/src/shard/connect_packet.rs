@@ -11,44 +11,46 @@ use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure, Zone};
 use config::gateways::Kind;
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
-use mqtt::session::{OutputBuffer, packet_bytes_max, refuse};
-use mqtt::{Reason, Version, frame_of};
+use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
+use mqtt::{Reason, Version, frame_for_version};
 
-use super::Shared;
-use super::message::home;
+use super::SharedNodeState;
+use super::message::home_shard_index;
 use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
 
-/// Letters and digits in the id of a STOMP client, as in 4.4.
+/// Length of the alphanumeric client id that is assigned to a STOMP client, as in EMQ X 4.4.
 const STOMP_ID_LENGTH: usize = 47;
 
-/// A client that is not refused.
+/// The outcome of the admission check for a client that is not refused.
 pub enum Admitted {
-    /// It may log in. The profile is for ACL requests to back ends.
+    /// The client may log in now. The profile is used for ACL requests to back ends.
     Now(ConnInfo, Option<Arc<ClientProfile>>),
-    /// The check of its login takes time, and has to run on another thread first.
+    /// Authentication is slow for this client, and has to run on another thread first.
     Later(SlowCheck),
 }
 
 /// Largest CONNECT that a listener accepts.
-pub fn length_max(listener: &Listener) -> usize {
+pub fn connect_length_max(listener: &Listener) -> usize {
     listener.connect_bytes_max().min(packet_bytes_max(&listener.zone))
 }
 
 /// Decodes the first packet and finds the client id; `None` if the packet is incomplete. The answer to invalid input is written to
 /// `out`, if the protocol has one.
-pub fn read(
+pub fn read_connect_packet(
     bytes: &[u8],
     pending: &PendingConnection,
     listener: &Listener,
     shard: usize,
-    shared: &Shared,
+    shared: &SharedNodeState,
     out: &mut OutputBuffer,
 ) -> Result<Option<Box<Login>>, Reason> {
-    let Some((connect, bytes)) = decode(bytes, length_max(listener), out)? else { return Ok(None) };
+    let Some((connect, bytes)) = decode_first_packet(bytes, connect_length_max(listener), out)? else {
+        return Ok(None);
+    };
     let names = pending.names.as_deref();
     if names.is_some_and(|names| names.unusable) {
-        refuse(&connect, Reason::BadUserNameOrPassword, out);
+        refuse_connect(&connect, Reason::BadUserNameOrPassword, out);
         return Err(Reason::BadUserNameOrPassword);
     }
     // Names from the certificate have priority over those in the CONNECT.
@@ -57,11 +59,11 @@ pub fn read(
         .or(connect.username)
         .filter(|_| listener.zone.use_username_as_clientid && pending.acts_as().is_none());
     let client_id = match named.or(names.and_then(|names| names.client_id.as_deref())) {
-        None if connect.client_id.is_empty() => assigned_id(listener, shard, shared),
+        None if connect.client_id.is_empty() => generate_client_id(listener, shard, shared),
         name => name.unwrap_or(connect.client_id).to_owned(),
     };
     let (connect, username) = (OwnedConnect::new(&connect), username.map(str::to_owned));
-    let home = home(&client_id, shared.shards);
+    let home = home_shard_index(&client_id, shared.shards);
     Ok(Some(Box::new(Login {
         connect,
         bytes,
@@ -74,28 +76,28 @@ pub fn read(
     })))
 }
 
-/// Checks bans, memory and credentials. Returns the reason if the client is refused. The client id and the proof of an admitted
-/// client move out of `login`.
-pub fn admit(
+/// Checks bans, memory and credentials. Returns the reason code if the client is refused. For an admitted client, the client
+/// id and the final authentication data are moved out of `login`.
+pub fn admit_client(
     login: &mut Login,
     pending: &PendingConnection,
     listener: &Listener,
     sources: &Sources,
-    shared: &Shared,
+    shared: &SharedNodeState,
 ) -> Result<Admitted, Reason> {
     let earlier = login.answer.take();
-    let (connect, peer, names) = (login.packet(), pending.peer, pending.names.as_deref());
+    let (connect, peer, names) = (login.effective_connect(), pending.peer, pending.names.as_deref());
     if shared.is_closed.load(Ordering::Acquire) {
         return Err(Reason::ServerUnavailable);
     }
-    if let Some(reason) = shared.service.read().refusal() {
+    if let Some(reason) = shared.service.read().refusal_reason() {
         return Err(reason);
     }
-    // Another client may come for its queue, which frees memory. Its shard decides.
+    // Under memory pressure refuse only clean starts here. A resuming client may empty its queue, so its shard decides.
     if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);
     }
-    // A user name in the CONNECT is not proved by a client id in the certificate.
+    // A certificate that only contains a client id does not authenticate a user name given in the CONNECT.
     let is_certified = listener.identity.is_login
         && names.is_some_and(|names| {
             names.username.is_some() || (names.client_id.is_some() && connect.username.is_none())
@@ -132,7 +134,7 @@ pub fn admit(
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
     }
-    // The names of a certificate cannot be had later, when a back end is loaded.
+    // Keep a profile if there is a certificate: its names are not available later, when an ACL back end may be loaded.
     let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
         let profile = request.profile();
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
@@ -140,7 +142,7 @@ pub fn admit(
         Arc::new(ClientProfile { is_verified, mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
     });
     let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
-        ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
+        request_will_acl(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),
@@ -155,8 +157,9 @@ pub fn admit(
     Ok(Admitted::Now(info, profile))
 }
 
-/// Asks back ends whether the will may be published: when that is due, nobody can wait for them. `None`: they do not decide.
-fn ask_about_will(
+/// Asks the ACL back ends in advance whether the will may be published, as a due will cannot wait. `None` if they do not
+/// apply.
+fn request_will_acl(
     connect: &Connect<'_>,
     client: &Arc<ClientProfile>,
     grant: Option<&Grant>,
@@ -179,23 +182,23 @@ fn ask_about_will(
     Some(verdict)
 }
 
-/// Decodes a CONNECT and returns it with its length; `None` if it is incomplete. The answer to an invalid one is written to `out`,
-/// if the protocol has one.
-fn decode<'a>(
+/// Decodes a CONNECT and returns it with its length; `None` if it is incomplete. For an invalid CONNECT, the refusal is
+/// written to `out` if the protocol version has one.
+fn decode_first_packet<'a>(
     bytes: &'a [u8],
     limit: usize,
     out: &mut OutputBuffer,
 ) -> Result<Option<(Connect<'a>, usize)>, Reason> {
     let is_connect = bytes.first().is_some_and(|first| first >> 4 == kind::CONNECT);
     let loosest = if is_connect { Version::V31 } else { Version::V5 };
-    let frame = match frame_of(loosest, bytes, limit) {
-        // Any other packet is refused at its first byte.
+    let frame = match frame_for_version(loosest, bytes, limit) {
+        // A packet other than CONNECT is refused as soon as its first byte arrives.
         Ok(None) if !is_connect && !bytes.is_empty() => return Err(Reason::ProtocolError),
         Ok(None) => return Ok(None),
         Ok(Some(frame)) => frame,
         Err(error) => {
             if error.0 == Reason::PacketTooLarge && is_v5_connect(bytes) {
-                refuse(Version::V5, Reason::PacketTooLarge, out);
+                refuse_connect(Version::V5, Reason::PacketTooLarge, out);
             }
             return Err(error.0);
         }
@@ -207,14 +210,14 @@ fn decode<'a>(
         // The version was unknown before, so the fixed header was checked only by the loose rules of 3.1.
         let version = Some(connect.version);
         let error = |reason| ConnectError { reason, version };
-        frame_of(connect.version, bytes, limit).map(|_| connect).map_err(|why| error(why.0))
+        frame_for_version(connect.version, bytes, limit).map(|_| connect).map_err(|why| error(why.0))
     });
     connect.map(|connect| Some((connect, frame.length))).map_err(|error| {
         // 3.x has a code only for an unknown version. For other errors the connection is just closed [MQTT-3.1.4-1].
         if let Some(version) = error.version
             && (version.is_v5() || error.reason == Reason::UnsupportedProtocolVersion)
         {
-            refuse(version, error.reason, out);
+            refuse_connect(version, error.reason, out);
         }
         error.reason
     })
@@ -227,7 +230,7 @@ fn is_v5_connect(bytes: &[u8]) -> bool {
 }
 
 /// Returns a random client id whose home is this shard.
-fn assigned_id(listener: &Listener, shard: usize, shared: &Shared) -> String {
+fn generate_client_id(listener: &Listener, shard: usize, shared: &SharedNodeState) -> String {
     let is_stomp = listener.endpoint.gateway.is_some_and(|gateway| gateway.kind == Kind::Stomp);
     loop {
         let id = if is_stomp {
@@ -237,7 +240,7 @@ fn assigned_id(listener: &Listener, shard: usize, shared: &Shared) -> String {
         } else {
             broker::assigned_client_id(u128::from_ne_bytes(platform::random::bytes()))
         };
-        if home(&id, shared.shards) == shard {
+        if home_shard_index(&id, shared.shards) == shard {
             return id;
         }
     }

@@ -9,13 +9,13 @@ use broker::access::Operation;
 
 use crate::status::{Denials, DeniedAction};
 
-/// Clients that all shards of a node together remember.
+/// Maximum number of clients whose ACL denials are kept, for all shards of a node together.
 const OF_NODE_MAX: usize = 20_000;
-/// Characters of a topic that are kept.
+/// Maximum number of characters that are kept of a denied topic.
 const TOPIC_CHARS_MAX: usize = 256;
 
-/// The denials of a shard, by a keyed hash of the client id. A full `recent` replaces `older`, so the clients whose last denial is
-/// oldest are forgotten.
+/// The ACL denials of a shard's clients, by a keyed hash of the client id. When `recent` is full it replaces `older`, so the
+/// clients with the oldest denials are forgotten.
 pub struct DenialTable {
     hasher: RandomState,
     recent: HashMap<u64, Denials>,
@@ -31,7 +31,7 @@ impl DenialTable {
 
     /// Counts a denial. `at` is in milliseconds since 1970.
     #[cold]
-    pub fn note(&mut self, client: &str, operation: Operation, topic: &str, at: u64) {
+    pub fn record_denial(&mut self, client: &str, operation: Operation, topic: &str, at: u64) {
         let key = self.hasher.hash_one(client);
         let mut denials = self.take(key).unwrap_or_default();
         let (count, action, qos, retain) = match operation {
@@ -56,7 +56,7 @@ impl DenialTable {
         }
     }
 
-    pub fn of(&self, client: &str) -> Option<Denials> {
+    pub fn for_client(&self, client: &str) -> Option<Denials> {
         let key = self.hasher.hash_one(client);
         self.recent.get(&key).or_else(|| self.older.get(&key)).cloned()
     }
@@ -77,15 +77,15 @@ mod tests {
         let operation = Operation::Subscribe { qos: QoS::AtMostOnce };
         let mut table = DenialTable::new(100);
         for at in 0..1_000 {
-            table.note(&at.to_string(), operation, "t", at);
-            table.note("busy", operation, &"ä".repeat(300), at);
+            table.record_denial(&at.to_string(), operation, "t", at);
+            table.record_denial("busy", operation, &"ä".repeat(300), at);
         }
         assert!(table.recent.len() + table.older.len() <= OF_NODE_MAX / 100);
-        assert!(table.of("0").is_none() && table.of("950").is_some());
-        let busy = table.of("busy").unwrap();
+        assert!(table.for_client("0").is_none() && table.for_client("950").is_some());
+        let busy = table.for_client("busy").unwrap();
         assert_eq!((busy.publish, busy.subscribe, busy.last_at), (0, 1_000, 999));
         assert_eq!(busy.last_topic, "ä".repeat(TOPIC_CHARS_MAX));
         table.forget("busy");
-        assert_eq!(table.of("busy"), None);
+        assert_eq!(table.for_client("busy"), None);
     }
 }

@@ -1,17 +1,17 @@
-//! Log lines for client connections that end: one for each, with client id, address and reason. The level is `error` for packets
-//! that the broker cannot read, `info` for clients that the broker ends, and `debug` for all others.
+//! Log lines for client connections that end: one line each, with client id, address and reason. The level is `error` for
+//! invalid packets, `info` for clients that the broker disconnects, and `debug` for all others.
 
 use std::io;
 use std::net::SocketAddr;
 
-use broker::{Cause, ClientIdentity};
+use broker::{ClientIdentity, ConnectionEndCause};
 use config::gateways::Kind;
 use mqtt::Reason;
 use mqtt::codec::announced_bytes;
-use mqtt::gateway::End;
+use mqtt::gateway::EndReason;
 use mqtt::packet::{Connect, kind};
 
-/// Fixed header of a packet that ends its connection.
+/// The fixed header of an invalid packet that causes its connection to be closed, for the log line.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BadPacket {
     name: &'static str,
@@ -29,62 +29,75 @@ impl BadPacket {
     }
 }
 
-/// Logs the end of a client that had logged in.
-pub(super) fn client_ended(client: &ClientIdentity<'_>, cause: Cause, packet: Option<BadPacket>) {
-    let (clientid, peer, reason) = (client.client_id, client.peer, cause.word());
+/// Logs the disconnect of a client that had logged in.
+pub(super) fn log_client_disconnected(
+    client: &ClientIdentity<'_>,
+    cause: ConnectionEndCause,
+    packet: Option<BadPacket>,
+) {
+    let (clientid, peer, reason) = (client.client_id, client.peer, cause.name());
     let name = packet.map(|packet| packet.name);
     match cause {
-        Cause::Refused(Reason::PacketTooLarge) => {
+        ConnectionEndCause::Refused(Reason::PacketTooLarge) => {
             let (bytes, limit) = (packet.and_then(|packet| packet.bytes), packet.map(|packet| packet.limit));
             tracing::error!(
                 clientid, %peer, reason, packet = name, bytes, limit,
                 "a client was disconnected: its packet is larger than max_packet_size allows"
             );
         }
-        Cause::Refused(broken) if breaks_protocol(broken) => tracing::error!(
+        ConnectionEndCause::Refused(broken) if breaks_protocol(broken) => tracing::error!(
             clientid, %peer, reason, packet = name,
             "a client was disconnected: it sent a packet that MQTT does not allow"
         ),
-        Cause::TakenOver | Cause::Discarded => tracing::info!(
+        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => tracing::info!(
             clientid, %peer, reason,
             "a client was disconnected: another connection uses the same client id"
         ),
         // A timeout is the normal end for CoAP.
-        Cause::KeepAlive
-        | Cause::Gateway(Kind::Sn | Kind::Stomp | Kind::Lwm2m, End::TimedOut | End::Overslept) => {
+        ConnectionEndCause::KeepAlive
+        | ConnectionEndCause::Gateway(
+            Kind::Sn | Kind::Stomp | Kind::Lwm2m,
+            EndReason::TimedOut | EndReason::Overslept,
+        ) => {
             tracing::info!(
                 clientid, %peer, reason,
                 "a client was disconnected: it was silent for longer than its keep-alive allows"
             )
         }
-        Cause::NoQuorum => {
+        ConnectionEndCause::NoQuorum => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected: this node reaches no quorum of disks")
         }
-        Cause::Adopted => {
+        ConnectionEndCause::Adopted => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected: its session moves to the disks of the cluster")
         }
-        Cause::Kicked => {
+        ConnectionEndCause::Kicked => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected by an operator or a ban");
         }
-        Cause::Overfull => tracing::warn!(
+        ConnectionEndCause::Overfull => tracing::warn!(
             clientid, %peer, reason,
             "a client was disconnected, and its session deleted: more messages wait for it than force_shutdown_policy allows"
         ),
-        Cause::Overload => tracing::warn!(
+        ConnectionEndCause::Overload => tracing::warn!(
             clientid, %peer, reason,
             "a client was disconnected, and its session deleted: the node is short of memory, see node.max_memory"
         ),
-        Cause::Refused(_) | Cause::ListenerRemoved | Cause::Gateway(_, End::ProtocolError) => {
+        ConnectionEndCause::Refused(_)
+        | ConnectionEndCause::ListenerRemoved
+        | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected")
         }
-        Cause::Normal | Cause::Lost | Cause::Stopping | Cause::Evacuated | Cause::Gateway(..) => {
+        ConnectionEndCause::Normal
+        | ConnectionEndCause::Lost
+        | ConnectionEndCause::Stopping
+        | ConnectionEndCause::Evacuated
+        | ConnectionEndCause::Gateway(..) => {
             tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
         }
     }
 }
 
 /// Logs a client whose CONNECT is valid and was refused.
-pub(super) fn client_refused(client: &ClientIdentity<'_>, reason: Reason) {
+pub(super) fn log_client_refused(client: &ClientIdentity<'_>, reason: Reason) {
     let is_for_id = reason == Reason::ClientIdNotValid;
     let (clientid, peer, reason) = (client.client_id, client.peer, reason.name());
     if is_for_id {
@@ -97,20 +110,20 @@ pub(super) fn client_refused(client: &ClientIdentity<'_>, reason: Reason) {
     }
 }
 
-/// Logs a connection whose first bytes are no valid CONNECT.
-pub(super) fn refused_before_login(peer: SocketAddr, listener: &str, bytes: &[u8], reason: Reason) {
+/// Logs a connection whose first bytes are not a valid CONNECT.
+pub(super) fn log_invalid_connect(peer: SocketAddr, listener: &str, bytes: &[u8], reason: Reason) {
     let clientid = claimed_client_id(bytes);
-    let (why, reason) = (explain(bytes, reason), reason.name());
+    let (why, reason) = (explain_invalid_connect(bytes, reason), reason.name());
     tracing::error!(clientid, %peer, listener, reason, "a connection was refused: {why}");
 }
 
 /// Logs a connection that ended before its CONNECT was complete.
-pub(super) fn ended_before_login(peer: SocketAddr, listener: &str, reason: &str) {
+pub(super) fn log_closed_before_login(peer: SocketAddr, listener: &str, reason: &str) {
     tracing::debug!(%peer, listener, reason, "a connection has ended before its CONNECT");
 }
 
 /// Logs a failed TLS handshake. Connections that only open and close are port scans or health checks and not logged.
-pub(super) fn handshake_failed(peer: SocketAddr, listener: &str, error: &io::Error) {
+pub(super) fn log_handshake_failure(peer: SocketAddr, listener: &str, error: &io::Error) {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     if !matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) {
         tracing::warn!(%peer, listener, %error, "a TLS handshake failed");
@@ -132,7 +145,7 @@ fn breaks_protocol(reason: Reason) -> bool {
     )
 }
 
-fn explain(bytes: &[u8], reason: Reason) -> &'static str {
+fn explain_invalid_connect(bytes: &[u8], reason: Reason) -> &'static str {
     const METHODS: [&[u8]; 7] = [b"GET ", b"HEAD ", b"POST ", b"PUT ", b"OPTIONS ", b"CONNECT ", b"DELETE "];
     if METHODS.iter().any(|method| bytes.starts_with(method)) {
         return "it speaks HTTP, and this port speaks MQTT. Health checks need a plain TCP connect or a WebSocket port";
@@ -197,7 +210,7 @@ mod tests {
             (b"\xc0\0", Reason::ProtocolError, "its first packet is no CONNECT"),
         ];
         for (bytes, reason, words) in cases {
-            assert!(explain(bytes, reason).starts_with(words), "{bytes:?}");
+            assert!(explain_invalid_connect(bytes, reason).starts_with(words), "{bytes:?}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Effects of a shard's machine. They are collected during a turn and carried out at its end.
+//! Effects of a shard's state machine. They are collected during a loop iteration (turn) and executed at its end.
 
 mod outputs;
 mod siblings;
@@ -8,88 +8,90 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker::holders::HolderChange;
-use broker::retained::Search;
+use broker::retained::RetainedSearch;
 use broker::routes::{Destination, Interest};
 use broker::shrink::Shrink;
 use broker::{
-    Cause, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing, Pressure, Stamp,
-    Ticket, Wait,
+    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, Effects, Event,
+    InterestChange, Pressure, RouteSyncScope, Stamp, Ticket,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
 use platform::Clock;
 use platform::disk::Callback;
 
-use super::Shared;
+use super::SharedNodeState;
 use super::denials::DenialTable;
 use super::disconnects::{self, BadPacket};
 use super::frame_batch::FrameBatch;
-use super::history::{History, PastEvent, What};
+use super::history::{ConnectionHistory, PastEvent, PastEventKind};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{Note, Pools, ShardCommand, ShardHandle, ShardMessage};
+use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardMessage, ShardNotification};
 use super::observers::Observers;
 use super::output::{InputPause, Outputs, StoredAfter};
-use super::retaining::Retaining;
-use super::reviews::Reviews;
+use super::retaining::RetainedWriteBatch;
+use super::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
 
 /// Maximum bytes of records that wait for the disk.
 const DISK_BYTES_MAX: usize = 64 << 20;
 
-/// Claims of client ids are sent in batches: after so many milliseconds, or when there are so many.
+/// Client id claims go to the control thread in batches: after this many milliseconds, or when `NOTES_MAX` are queued.
 const NOTES_WAIT_MS: u64 = 2;
 const NOTES_MAX: usize = 1024;
 
 /// Implements [`Effects`] for a shard thread.
 pub struct ShardEffects {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedNodeState>,
     pub(super) siblings: Vec<ShardHandle>,
     pub(super) destination: Destination,
     pub(super) epoch: Epoch,
-    /// The interest snapshot of this turn. It is dropped between turns, so that its writer need not wait for this shard.
+    /// The routing snapshot for this loop iteration. It is dropped afterwards, so that its writer need not wait for this
+    /// shard.
     pub(super) interest: Option<Arc<Interest>>,
-    /// Output, by connection.
+    /// The output state of each connection.
     pub(super) outs: Outputs,
     /// Connections whose output may have grown.
     pub(super) dirty: Vec<u32>,
-    /// Connections whose output waits until the changes of this turn are on disk.
+    /// Connections whose output is held back until the session changes of this loop iteration are on disk.
     pub(super) unstored: Vec<u32>,
     /// Empty buffers for outputs.
     spare_buffers: Vec<Vec<u8>>,
     pub(super) lanes: Lanes,
     /// Frames for each sibling shard.
     batches: Vec<FrameBatch>,
-    /// Buffers of batches that siblings have sent. Two shards that forward to each other pass the same few back and forth.
+    /// Reusable buffers of batches received from other shards. Two shards that forward to each other exchange the same few
+    /// buffers.
     spare_batches: Vec<FrameBatch>,
-    /// Whether too many bytes wait for some sibling.
+    /// True if too many bytes are queued for some sibling shard.
     pub(super) siblings_are_behind: bool,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<ShardNotification>,
     notes_sent_at: Now,
-    retaining: Retaining,
+    retaining: RetainedWriteBatch,
     pub(super) observers: Observers,
-    pub(super) reviews: Reviews,
+    pub(super) reviews: PendingReviews,
     holds: u32,
-    /// The malformed packet for which the next connection ends, for the log file.
+    /// The malformed packet that causes the next disconnect, kept for its log line.
     pub(super) bad_packet: Option<BadPacket>,
     pub(super) traffic: Traffic,
-    /// Messages that the driver has dropped or refused.
+    /// Counts of the messages that the shard thread, rather than the state machine, has dropped or refused.
     pub(super) drops: Drops,
     pub(super) latency: LatencyMeter,
-    pub(super) history: History,
+    pub(super) history: ConnectionHistory,
     pub(super) denials: DenialTable,
 }
 
 impl ShardEffects {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<SharedNodeState>,
         siblings: Vec<ShardHandle>,
         destination: Destination,
         lanes: Lanes,
     ) -> ShardEffects {
         let batches = siblings.iter().map(|_| FrameBatch::default()).collect();
         let denials = DenialTable::new(siblings.len());
-        let history = History::new(siblings.len());
+        let history = ConnectionHistory::new(siblings.len());
         ShardEffects {
             shared,
             siblings,
@@ -106,9 +108,9 @@ impl ShardEffects {
             siblings_are_behind: false,
             notes: Vec::new(),
             notes_sent_at: Now(0),
-            retaining: Retaining::default(),
+            retaining: RetainedWriteBatch::default(),
             observers: Observers::default(),
-            reviews: Reviews::default(),
+            reviews: PendingReviews::default(),
             holds: 0,
             bad_packet: None,
             traffic: Traffic::default(),
@@ -119,14 +121,15 @@ impl ShardEffects {
         }
     }
 
-    /// Remembers an event of a client for operators.
-    pub(super) fn remember(&mut self, client: &str, what: What, peer: SocketAddr) {
-        self.history.note(client, PastEvent { at: self.epoch.0, what, address: peer.ip() });
+    /// Adds an event to the connection history of a client, which operators can query.
+    pub(super) fn record_client_history(&mut self, client: &str, what: PastEventKind, peer: SocketAddr) {
+        self.history.record_event(client, PastEvent { at: self.epoch.0, what, address: peer.ip() });
     }
 
-    /// Returns whether there is no capacity for a PUBLISH, so that its connection must be paused. If memory is short, 5.0 clients get
-    /// a reason code instead. If the disk is behind, all wait, as nobody knows for how long.
-    pub(super) fn must_hold(
+    /// Returns whether there is no capacity for a PUBLISH, so that its connection must be paused. If memory is short, MQTT
+    /// 5.0 clients get a reason code instead. If the disk queue is full, clients of all versions are paused, because the
+    /// delay is unknown.
+    pub(super) fn must_pause_publisher(
         &mut self,
         version: Version,
         publish: &Frame<'_>,
@@ -141,25 +144,25 @@ impl ShardEffects {
             self.traffic.paused += 1;
             return true;
         }
-        // The topic follows its length. Topics of delayed messages begin with `$`; few other topics of clients do.
+        // `body[2]` is the first byte of the topic. Topics of delayed messages begin with `$`; few other client topics do.
         let goes_to_disk = is_retained || publish.body.get(2) == Some(&b'$');
         goes_to_disk && self.shared.disk.bytes_waiting() >= DISK_BYTES_MAX
     }
 
-    /// Returns a callback that releases the hold of the disk on a ticket.
-    fn when_stored(&self, ticket: Ticket) -> Callback {
+    /// Returns a callback for the end of a disk write. It releases the acknowledgement (`ticket`) that waits for this write.
+    fn release_ticket_callback(&self, ticket: Ticket) -> Callback {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
         Box::new(move || sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success)))
     }
 
-    /// Counts and reports a message that the driver drops while the machine runs.
-    fn dropped(&mut self, message: Option<&MessageRef<'_>>, peer: Option<u64>, reason: DropReason) {
+    /// Counts and reports a message that the shard thread drops while it executes an effect of the state machine.
+    fn report_dropped(&mut self, message: Option<&MessageRef<'_>>, peer: Option<u64>, reason: DropReason) {
         let publisher = message.and_then(|message| str::from_utf8(message.publisher_id()).ok());
         self.drops.add(publisher.unwrap_or_default(), reason, 1);
-        self.event(Event::Dropped { client: None, message, peer, reason, count: 1 });
+        self.report_event(Event::Dropped { client: None, message, peer, reason, count: 1 });
     }
 
-    /// Returns when the notes or retained messages that wait for more of their kind are due.
+    /// Returns the time at which the batched control notifications or retained messages must be sent.
     pub(super) fn send_due_at(&self) -> Option<Now> {
         let notes = (!self.notes.is_empty()).then(|| self.notes_sent_at.plus(NOTES_WAIT_MS));
         notes.into_iter().chain(self.retaining.due_at()).min()
@@ -177,13 +180,16 @@ impl ShardEffects {
         if self.notes.is_empty() {
             return;
         }
-        // The first note is sent at once. A storm of connects must not wake the control thread once for each.
+        // Send the first notification at once and batch later ones, so that a connect storm does not wake the control thread
+        // each time.
         let can_wait = self.notes.len() < NOTES_MAX
             && now.since(self.notes_sent_at) < NOTES_WAIT_MS
-            && self
-                .notes
-                .iter()
-                .all(|note| matches!(note, Note::Claim { .. } | Note::Holders(HolderChange::Entry(..))));
+            && self.notes.iter().all(|note| {
+                matches!(
+                    note,
+                    ShardNotification::Claim { .. } | ShardNotification::Holders(HolderChange::Entry(..))
+                )
+            });
         if !can_wait {
             self.notes_sent_at = now;
             let next = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
@@ -193,11 +199,11 @@ impl ShardEffects {
         }
     }
 
-    /// Gives up the capacity of a peak.
-    pub(super) fn shrink(&mut self, pools: Pools) {
+    /// Frees the spare memory that was allocated during a load peak.
+    pub(super) fn shrink(&mut self, pools: BufferPoolPolicy) {
         self.dirty.shrink();
         self.notes.shrink();
-        if pools == Pools::Free {
+        if pools == BufferPoolPolicy::Free {
             self.spare_buffers.clear();
             self.spare_batches.clear();
         }
@@ -214,11 +220,11 @@ impl Effects for ShardEffects {
     }
 
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
-        &mut self.mark(conn).out
+        &mut self.mark_dirty(conn).out
     }
 
-    fn close(&mut self, conn: ConnId, cause: Cause) {
-        self.mark(conn).ended = Some(cause);
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
+        self.mark_dirty(conn).ended = Some(cause);
     }
 
     fn pause(&mut self, conn: ConnId) {
@@ -228,8 +234,8 @@ impl Effects for ShardEffects {
         }
     }
 
-    fn hold_back(&mut self, conn: ConnId, but: Passing) {
-        // A failing disk may never recover. Until it does, the client must still get its PINGRESP.
+    fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets) {
+        // Do not pause the input if the disk is stuck: it may never recover, and the client must still get its PINGRESP.
         if self.shared.disk.is_stuck() {
             return;
         }
@@ -240,15 +246,18 @@ impl Effects for ShardEffects {
     }
 
     fn let_pings_pass(&mut self, conn: ConnId) {
-        if self.output(conn).pause == InputPause::Except(Passing::Messages) {
-            self.mark(conn).pause = InputPause::Eased;
+        if self.output(conn).pause == InputPause::Except(AllowedPackets::Messages) {
+            self.mark_dirty(conn).pause = InputPause::Eased;
         }
     }
 
     fn hold_until_routed(&mut self, conn: ConnId) {
         let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
         if has_peers || self.shared.shards > 1 {
-            self.hold_for(conn, if has_peers { Extent::Cluster } else { Extent::Node });
+            self.hold_output_until_routed(
+                conn,
+                if has_peers { RouteSyncScope::Cluster } else { RouteSyncScope::Node },
+            );
         }
     }
 
@@ -256,12 +265,15 @@ impl Effects for ShardEffects {
         self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
     }
 
-    fn subscriptions(&self, client: broker::Profile<'_>) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
-        self.observers.list.iter().flat_map(|(_, it)| it.subscriptions(client)).collect()
+    fn auto_subscriptions(
+        &self,
+        client: broker::Profile<'_>,
+    ) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
+        self.observers.list.iter().flat_map(|(_, it)| it.auto_subscriptions(client)).collect()
     }
 
-    fn grants(&self, filter: &str, to: broker::ClientNames<'_>) -> bool {
-        self.observers.list.iter().any(|(_, it)| it.grants(filter, to))
+    fn is_server_made_filter(&self, filter: &str, to: broker::ClientNames<'_>) -> bool {
+        self.observers.list.iter().any(|(_, it)| it.may_have_subscribed(filter, to))
     }
 
     fn hold_until_stored(&mut self, conn: ConnId) {
@@ -273,28 +285,31 @@ impl Effects for ShardEffects {
     }
 
     fn resume(&mut self, conn: ConnId) {
-        let output = self.mark(conn);
+        let output = self.mark_dirty(conn);
         if output.pause != InputPause::Review {
             output.pause = InputPause::None;
         }
     }
 
-    fn may_pass_on(&mut self, conn: ConnId) -> bool {
+    fn try_consume_quota(&mut self, conn: ConnId) -> bool {
         let now = Now(self.epoch.0);
         self.output(conn).quota.as_mut().is_none_or(|quota| quota.take(now))
     }
 
-    fn is_read(&self, conn: ConnId, now: Now) -> bool {
+    fn is_being_read(&self, conn: ConnId, now: Now) -> bool {
         let output = &self.outs[conn.0 as usize];
         let is_held = output.stored_after.is_earlier_turn();
-        output.paused_until <= now && output.pause == InputPause::None && !is_held && self.may_read()
+        output.paused_until <= now
+            && output.pause == InputPause::None
+            && !is_held
+            && self.accepts_client_messages()
     }
 
     fn pressure(&self) -> Pressure {
         self.shared.memory.pressure()
     }
 
-    fn may_read(&self) -> bool {
+    fn accepts_client_messages(&self) -> bool {
         !self.siblings_are_behind
     }
 
@@ -322,91 +337,104 @@ impl Effects for ShardEffects {
         }
     }
 
-    fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {
+    fn report_dropped_for_peer(&mut self, peer: Destination, reason: DropReason, count: u64) {
         self.lanes.count_dropped(peer, reason, count);
     }
 
     fn holders_changed(&mut self, change: HolderChange) {
-        self.notes.push(Note::Holders(change));
+        self.notes.push(ShardNotification::Holders(change));
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
         self.notes.push(match change {
-            InterestChange::Add(filter) => Note::Route { filter: Arc::clone(filter), on: true },
-            InterestChange::Remove(filter) => Note::Route { filter: Arc::clone(filter), on: false },
-            InterestChange::Members(key, count) => Note::Members { key: key.into(), count },
-            InterestChange::Persistent(key, on) => Note::Lasting { key: key.into(), on },
+            InterestChange::Add(filter) => ShardNotification::Route { filter: Arc::clone(filter), on: true },
+            InterestChange::Remove(filter) => {
+                ShardNotification::Route { filter: Arc::clone(filter), on: false }
+            }
+            InterestChange::Members(key, count) => ShardNotification::Members { key: key.into(), count },
+            InterestChange::Persistent(key, on) => ShardNotification::Lasting { key: key.into(), on },
         });
     }
 
-    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait {
-        let extent = if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { Extent::Node };
-        if extent == Extent::Node && self.shared.shards == 1 {
-            return Wait::Over;
+    fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
+        let extent =
+            if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { RouteSyncScope::Node };
+        if extent == RouteSyncScope::Node && self.shared.shards == 1 {
+            return Completion::Over;
         }
-        self.notes.push(Note::Routes { extent, ticket });
-        Wait::Later
+        self.notes.push(ShardNotification::Routes { extent, ticket });
+        Completion::Later
     }
 
-    fn sessions_stored(&mut self, ticket: Ticket) -> Wait {
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
         self.shared.session_logs.when_stored(Box::new(move || sender.send(ShardMessage::RoutesIn(ticket))));
-        Wait::Later
+        Completion::Later
     }
 
-    fn takes_offer(&self, bytes: u64) -> bool {
-        self.shared.takes_offer(bytes)
+    fn accepts_offer(&self, bytes: u64) -> bool {
+        self.shared.accepts_offered_session(bytes)
     }
 
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
-        self.notes.push(Note::Claim { client: Arc::clone(client), stamp });
+        self.notes.push(ShardNotification::Claim { client: Arc::clone(client), stamp });
     }
 
-    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
-        self.notes.push(Note::AskExclusive { client: Arc::clone(client), filters: filters.to_vec(), ticket });
+    fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+        self.notes.push(ShardNotification::AskExclusive {
+            client: Arc::clone(client),
+            filters: filters.to_vec(),
+            ticket,
+        });
     }
 
-    fn give_back(&mut self, filter: &str, ticket: Ticket) {
-        self.notes.push(Note::GiveBack { filter: filter.into(), ticket });
+    fn release_exclusive(&mut self, filter: &str, ticket: Ticket) {
+        self.notes.push(ShardNotification::GiveBack { filter: filter.into(), ticket });
     }
 
-    fn stamp(&mut self) -> Stamp {
+    fn next_stamp(&mut self) -> Stamp {
         self.shared.clock.stamp()
     }
 
     fn send_handoff(&mut self, peer: Destination, _client: &str, bytes: &[u8]) {
-        self.notes.push(Note::Handoff { peer, bytes: bytes.to_vec().into() });
+        self.notes.push(ShardNotification::Handoff { peer, bytes: bytes.to_vec().into() });
     }
 
-    fn send_session(&mut self, peer: Destination, _client: &str, session: broker::Parcel) {
-        self.notes.push(Note::Handoff { peer, bytes: session });
+    fn send_session(&mut self, peer: Destination, _client: &str, session: broker::ByteChain) {
+        self.notes.push(ShardNotification::Handoff { peer, bytes: session });
     }
 
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+    ) -> (Completion, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
         let written = match at {
             Some(stamp) => self.shared.retained.write().write_at(message, stamp),
             None => self.shared.retained.write().write(message).map(Some),
         };
         match written {
-            Ok(None) => (Wait::Over, None),
+            Ok(None) => (Completion::Over, None),
             Ok(Some(stamp)) => {
-                // A peer that comes up later gets the message by the comparison of digests.
+                // Only running peers need a notification. A peer that comes up later gets the message when digests are
+                // compared.
                 if self.shared.has_peers.load(Ordering::Relaxed) {
-                    self.notes.push(Note::Retained { topic: topic.into(), stamp });
+                    self.notes.push(ShardNotification::Retained { topic: topic.into(), stamp });
                 }
-                // A publisher of QoS 0 expects no answer.
+                // A QoS 0 message has no acknowledgement, so nothing waits for the disk.
                 let waits = qos > QoS::AtMostOnce;
                 self.retaining.add(waits.then_some(ticket));
-                (if waits { Wait::Later } else { Wait::Over }, Some(stamp))
+                (if waits { Completion::Later } else { Completion::Over }, Some(stamp))
             }
             Err(refused) => {
                 tracing::warn!(topic, reason = %refused, "a message was not retained");
-                // The node publishes its own metrics again and again, so they would keep the alarm active.
+                // Do not count `$SYS` messages: the node republishes them periodically, so they would keep the alarm active.
                 if !topic.starts_with("$SYS/") {
-                    self.dropped(Some(&message.view()), None, DropReason::Retained);
+                    self.report_dropped(Some(&message.view()), None, DropReason::Retained);
                 }
-                (Wait::Over, None)
+                (Completion::Over, None)
             }
         }
     }
@@ -420,25 +448,25 @@ impl Effects for ShardEffects {
         self.retaining.add(None);
     }
 
-    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
-        // `must_hold` does not recognise a delayed message whose topic is an alias, so the queue may be longer than its limit.
+    fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+        // `must_pause_publisher` misses delayed messages that use a topic alias, so the disk queue needs this second limit.
         if self.shared.disk.bytes_waiting() >= 2 * DISK_BYTES_MAX {
             return false;
         }
-        let then = self.when_stored(ticket);
+        let then = self.release_ticket_callback(ticket);
         self.shared.delayed.write(message, due, stamp, then)
     }
 
-    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         self.shared.retained.read().matches(search, self.epoch, into)
     }
 
     fn feature_message(&mut self, id: u64, message: &mqtt::MessageRef<'_>) {
-        self.observers.message(id, message, self.epoch);
+        self.observers.deliver_message(id, message, self.epoch);
     }
 
-    fn follow_up(&mut self, cause: Option<ConnId>) -> Option<Message> {
-        let message = self.observers.follow_up()?;
+    fn next_follow_up(&mut self, cause: Option<ConnId>) -> Option<Message> {
+        let message = self.observers.next_follow_up()?;
         if let Some(conn) = cause.filter(|_| !self.lanes.have_capacity()) {
             self.observers.follow_up_topics.entry(conn.0).or_default().push(message.view().topic.to_owned());
         } else if self.lanes.have_capacity() {
@@ -447,13 +475,13 @@ impl Effects for ShardEffects {
         Some(message)
     }
 
-    fn records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
-        self.observers.records(take);
+    fn drain_records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+        self.observers.take_records(take);
     }
 
-    fn hand_hold(&mut self, ticket: Ticket) {
+    fn pass_ticket_to_observers(&mut self, ticket: Ticket) {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        self.observers.hand_hold(super::observers::Hold(Box::new(move || {
+        self.observers.share_ack_hold(super::observers::AckHold(Box::new(move || {
             sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success))
         })));
     }
@@ -462,14 +490,14 @@ impl Effects for ShardEffects {
         &mut self,
         client: broker::Profile<'_>,
         message: &MessageRef<'_>,
-        postpone: impl FnOnce() -> broker::Postponed,
+        postpone: impl FnOnce() -> broker::PostponedMessage,
     ) -> bool {
         let Some(review) = self.observers.review(Some(client), message, self.epoch) else { return false };
         let postponed = postpone();
         if let Some(conn) = postponed.conn() {
             self.output(conn).pause = InputPause::Review;
         }
-        let Some(id) = self.reviews.open(postponed) else { return false };
+        let Some(id) = self.reviews.start_review(postponed) else { return false };
         let home = self.siblings[usize::from(self.destination.number())].clone();
         review(Box::new(move |revision| home.tell(ShardCommand::Reviewed(Box::new((id, revision))))));
         true
@@ -483,26 +511,30 @@ impl Effects for ShardEffects {
         self.observers.intercept(client, message, self.epoch)
     }
 
-    fn event(&mut self, event: Event<'_>) {
+    fn report_event(&mut self, event: Event<'_>) {
         self.observers.notify(&event, self.epoch);
         match event {
             Event::Connected { client, .. } => {
                 self.denials.forget(client.id());
-                self.remember(client.id(), What::Connected, client.identity().peer);
+                self.record_client_history(client.id(), PastEventKind::Connected, client.identity().peer);
             }
             Event::Disconnected { client, cause, .. } => {
-                disconnects::client_ended(&client.identity(), cause, self.bad_packet.take());
-                self.remember(client.id(), What::Disconnected(cause), client.identity().peer);
+                disconnects::log_client_disconnected(&client.identity(), cause, self.bad_packet.take());
+                self.record_client_history(
+                    client.id(),
+                    PastEventKind::Disconnected(cause),
+                    client.identity().peer,
+                );
             }
             Event::Connack { request: &broker::ConnectRequest { client, .. }, reason }
                 if reason.is_error() =>
             {
                 self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
-                self.remember(client.client_id, What::Refused(reason), client.peer);
-                disconnects::client_refused(&client, reason);
+                self.record_client_history(client.client_id, PastEventKind::Refused(reason), client.peer);
+                disconnects::log_client_refused(&client, reason);
             }
             Event::Denied { client, operation, topic } => {
-                self.denials.note(client.id(), operation, topic, self.epoch.0);
+                self.denials.record_denial(client.id(), operation, topic, self.epoch.0);
                 let operation = if operation.is_publish() { "publish" } else { "subscribe" };
                 tracing::warn!(
                     clientid = client.id(),

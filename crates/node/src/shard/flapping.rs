@@ -1,5 +1,5 @@
-//! Detection of clients that reconnect too often (`flapping_detect_policy`). A client id has one home shard, so each shard counts
-//! its own.
+//! Detection of clients that reconnect too often (`flapping_detect_policy`). A client id has one home shard, so each shard
+//! counts the connects of its own client ids.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -7,48 +7,48 @@ use std::time::Duration;
 
 use mqtt::Now;
 
-/// Maximum client ids in one generation of counts. A full generation becomes the older one and is still looked up. This avoids a
-/// scan through all counts while a client waits.
+/// Maximum number of client ids in the current map of counts. A full map becomes the older map and is still searched. This
+/// avoids a scan through all counts while a client waits.
 const COUNTED_MAX: usize = 50_000;
 
-/// Limits of the detection.
+/// Thresholds and ban duration for flapping detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlappingPolicy {
     /// Number of connections after which a client is banned.
     pub connects_max: u32,
-    /// Time within which they must come.
+    /// Time window in which the connections are counted.
     pub within: Duration,
     /// Duration of the ban.
     pub banned_for: Duration,
 }
 
-/// Milliseconds for which this shard itself refuses a client. By then the ban is known.
+/// Milliseconds for which this shard refuses a flapping client directly, until the cluster-wide ban is in effect.
 const KEPT_OUT_MS: u64 = 1_000;
 
 /// Connection counts by hash of the client id, as client ids can be long.
 #[derive(Default)]
-pub struct Flapping {
+pub struct FlappingDetector {
     hasher: RandomState,
-    counts: HashMap<u64, Count>,
-    before: HashMap<u64, Count>,
+    counts: HashMap<u64, ConnectCount>,
+    before: HashMap<u64, ConnectCount>,
 }
 
-struct Count {
+struct ConnectCount {
     since: Now,
     connects: u32,
     kept_out_until: Now,
 }
 
-impl Flapping {
+impl FlappingDetector {
     /// Counts a connection. Returns whether the client must be refused.
-    pub fn is_too_often(&mut self, client: &str, policy: FlappingPolicy, now: Now) -> bool {
+    pub fn count_connect_and_check(&mut self, client: &str, policy: FlappingPolicy, now: Now) -> bool {
         let within = policy.within.as_millis() as u64;
         let client = self.hasher.hash_one(client);
         if self.counts.len() >= COUNTED_MAX {
             self.before = std::mem::take(&mut self.counts);
         }
         let count = self.counts.entry(client).or_insert_with(|| {
-            let new = Count { since: now, connects: 0, kept_out_until: Now(0) };
+            let new = ConnectCount { since: now, connects: 0, kept_out_until: Now(0) };
             self.before.remove(&client).unwrap_or(new)
         });
         if now < count.kept_out_until {
@@ -60,13 +60,13 @@ impl Flapping {
         count.connects += 1;
         let too_often = count.connects >= policy.connects_max;
         if too_often {
-            *count = Count { since: now, connects: 0, kept_out_until: now.plus(KEPT_OUT_MS) };
+            *count = ConnectCount { since: now, connects: 0, kept_out_until: now.plus(KEPT_OUT_MS) };
         }
         too_often
     }
 
-    /// Takes a connection out of the count of a client, or puts it back.
-    pub fn adjust(&mut self, client: &str, connects: i32) {
+    /// Adds `connects`, which may be negative, to the connection count of a client.
+    pub fn adjust_count(&mut self, client: &str, connects: i32) {
         if let Some(count) = self.counts.get_mut(&self.hasher.hash_one(client)) {
             count.connects = count.connects.saturating_add_signed(connects);
         }
@@ -84,15 +84,15 @@ mod tests {
             within: Duration::from_secs(1),
             banned_for: Duration::from_secs(9),
         };
-        let mut flapping = Flapping::default();
-        assert!(!flapping.is_too_often("a", policy, Now(1)));
-        assert!(!flapping.is_too_often("a", policy, Now(2)));
-        assert!(!flapping.is_too_often("b", policy, Now(3)));
-        assert!(!flapping.is_too_often("a", policy, Now(1_001)));
-        assert!(!flapping.is_too_often("a", policy, Now(1_002)));
-        assert!(flapping.is_too_often("a", policy, Now(1_003)));
-        assert!(flapping.is_too_often("a", policy, Now(1_004)));
-        assert!(!flapping.is_too_often("a", policy, Now(2_003)));
+        let mut flapping = FlappingDetector::default();
+        assert!(!flapping.count_connect_and_check("a", policy, Now(1)));
+        assert!(!flapping.count_connect_and_check("a", policy, Now(2)));
+        assert!(!flapping.count_connect_and_check("b", policy, Now(3)));
+        assert!(!flapping.count_connect_and_check("a", policy, Now(1_001)));
+        assert!(!flapping.count_connect_and_check("a", policy, Now(1_002)));
+        assert!(flapping.count_connect_and_check("a", policy, Now(1_003)));
+        assert!(flapping.count_connect_and_check("a", policy, Now(1_004)));
+        assert!(!flapping.count_connect_and_check("a", policy, Now(2_003)));
     }
 
     #[test]
@@ -102,14 +102,14 @@ mod tests {
             within: Duration::from_secs(60),
             banned_for: Duration::from_secs(9),
         };
-        let mut flapping = Flapping::default();
+        let mut flapping = FlappingDetector::default();
         for round in 0..2 {
-            assert!(!flapping.is_too_often("a", policy, Now(round)));
+            assert!(!flapping.count_connect_and_check("a", policy, Now(round)));
             (0..COUNTED_MAX).for_each(|n| {
-                flapping.is_too_often(&format!("{round}-{n}"), policy, Now(round));
+                flapping.count_connect_and_check(&format!("{round}-{n}"), policy, Now(round));
             });
             assert!(flapping.counts.len() + flapping.before.len() <= 2 * COUNTED_MAX);
         }
-        assert!(flapping.is_too_often("a", policy, Now(2)));
+        assert!(flapping.count_connect_and_check("a", policy, Now(2)));
     }
 }

@@ -1,14 +1,14 @@
-//! Frames on their way into a shard's machine, from a sibling shard or from the lanes of a peer.
+//! A batch of forwarded frames for a shard's state machine, from a sibling shard or from the data lanes of a peer.
 
 use mqtt::Message;
 
-/// Marks the length of a frame whose message is shared.
+/// Flag bit in a frame's length that says that its message is held by reference.
 const IS_SHARED: u32 = 1 << 31;
 
-/// Frames in their order. Small messages are copied, and large ones are shared.
+/// An ordered batch of frames. Small messages are copied into it, and large messages are held by reference.
 #[derive(Default)]
 pub struct FrameBatch {
-    /// Each frame has its length (u32) before it.
+    /// The copied bytes of all frames, each preceded by its length (u32).
     copied: Vec<u8>,
     shared: Vec<Message>,
     shared_bytes: usize,
@@ -40,12 +40,12 @@ impl FrameBatch {
         self.copied.len() + self.shared_bytes
     }
 
-    /// Returns the bytes that an empty batch keeps.
+    /// Returns the allocated capacity of the batch in bytes.
     pub fn capacity(&self) -> usize {
         self.copied.capacity() + self.shared.capacity() * size_of::<Message>()
     }
 
-    /// Removes all frames. `handle` gets each whole one, or its head and its message.
+    /// Removes all frames, and calls `handle` with each: either a whole frame, or a frame head with its shared message.
     #[inline]
     pub fn drain(&mut self, mut handle: impl FnMut(&[u8], Option<Message>)) {
         let (mut rest, mut shared) = (&self.copied[..], self.shared.drain(..));

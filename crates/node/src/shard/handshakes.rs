@@ -1,5 +1,5 @@
-//! The thread that performs the TLS handshakes of one shard. A signature takes as long as dozens of messages, and with RSA as
-//! hundreds. So this thread gives way to the shard, which gets each connection back with the outcome.
+//! The thread that performs the TLS handshakes of one shard. A signature takes as long as dozens of messages, or hundreds
+//! with RSA. So this thread runs at lower priority than the shard, and returns each connection to the shard with the result.
 
 use std::io;
 use std::sync::Arc;
@@ -13,39 +13,43 @@ use platform::inbox::{Inbox, Sender, inbox};
 use platform::{Clock, background};
 use slab::Slab;
 
-use super::message::{Adopted, ShardMessage};
+use super::message::{ShardMessage, TransferredConnection};
 
 const WAKE: Token = Token(usize::MAX);
-/// Milliseconds between two looks at the deadlines.
+/// Milliseconds between two checks of the handshake deadlines.
 const SWEEP_MS: u64 = 250;
 
 /// A connection whose handshake has to end before a deadline.
-pub struct Handshake {
-    pub conn: Box<Adopted>,
+pub struct PendingHandshake {
+    pub conn: Box<TransferredConnection>,
     pub deadline: Now,
 }
 
-/// Starts the thread. The limit of a listener's connections also limits what waits for it.
-pub fn start(number: usize, shard: Sender<ShardMessage>, clock: Arc<Clock>) -> io::Result<Sender<Handshake>> {
+/// Starts the TLS handshake thread. Its inbox is bounded by the connection limits of the listeners.
+pub fn spawn_handshake_thread(
+    number: usize,
+    shard: Sender<ShardMessage>,
+    clock: Arc<Clock>,
+) -> io::Result<Sender<PendingHandshake>> {
     let poll = Poll::new()?;
     let (sender, inbox) = inbox(Box::new(Waker::new(poll.registry(), WAKE)?));
-    let thread = Handshakes { poll, inbox, under_way: Slab::new(), shard, clock };
+    let thread = HandshakeThread { poll, inbox, under_way: Slab::new(), shard, clock };
     std::thread::Builder::new().name(format!("handshakes-{number}")).spawn(|| thread.run())?;
     Ok(sender)
 }
 
-struct Handshakes {
+struct HandshakeThread {
     poll: Poll,
-    inbox: Inbox<Handshake>,
-    under_way: Slab<Handshake>,
+    inbox: Inbox<PendingHandshake>,
+    under_way: Slab<PendingHandshake>,
     shard: Sender<ShardMessage>,
     clock: Arc<Clock>,
 }
 
-impl Handshakes {
+impl HandshakeThread {
     fn run(mut self) {
         let _whole = platform::abort_on_panic::AbortOnPanic;
-        background::enter();
+        background::lower_thread_priority();
         let (mut events, mut arrived, mut swept_at) = (Events::with_capacity(256), Vec::new(), Now(0));
         loop {
             let is_idle = self.under_way.is_empty();
@@ -53,7 +57,7 @@ impl Handshakes {
             if let Err(error) = self.poll.poll(&mut events, Some(wait)) {
                 assert!(error.kind() == io::ErrorKind::Interrupted, "the poll is valid: {error}");
             }
-            background::woke_up();
+            background::record_wake_up();
             if is_idle && events.is_empty() {
                 self.under_way.shrink();
                 release_free_memory();
@@ -72,9 +76,9 @@ impl Handshakes {
         }
     }
 
-    /// A new socket is writable, so an event follows.
-    fn begin(&mut self, handshake: Handshake) {
-        background::give_way();
+    /// Registers a new handshake with the poll. A new socket is writable, so an event follows and starts the handshake.
+    fn begin(&mut self, handshake: PendingHandshake) {
+        background::yield_if_busy();
         let at = self.under_way.insert(handshake);
         let both = Interest::READABLE | Interest::WRITABLE;
         let socket = self.under_way[at].conn.stream.socket();
@@ -85,8 +89,8 @@ impl Handshakes {
     }
 
     fn advance(&mut self, at: usize) {
-        background::give_way();
-        match self.under_way.get_mut(at).map(|handshake| handshake.conn.stream.shake_hands()) {
+        background::yield_if_busy();
+        match self.under_way.get_mut(at).map(|handshake| handshake.conn.stream.advance_handshake()) {
             Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
             Some(outcome) => self.end(at, outcome),
             None => {}
@@ -96,7 +100,7 @@ impl Handshakes {
     fn end(&mut self, at: usize, outcome: io::Result<bool>) {
         let mut conn = self.under_way.remove(at).conn;
         if let Some(socket) = conn.stream.socket() {
-            // This fails only for a socket that could not be registered.
+            // Deregistering fails only if the socket could not be registered.
             let _ = self.poll.registry().deregister(socket);
         }
         self.shard.send(ShardMessage::HandshakeEnded(conn, outcome));

@@ -1,71 +1,71 @@
 //! The latest connects, disconnects and refusals of each client id, for operators who ask why a client is gone.
 //!
-//! A client id has one home shard, so each shard remembers its own. A keyed hash stands for the id: it chooses one of many short
-//! lists, and marks the events there. A full list forgets its oldest event.
+//! A client id has one home shard, so each shard keeps the history of its own ids. Only a keyed hash of the id is stored: it
+//! selects one of many short lists, and tags the client's events there. A full list drops its oldest event.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use broker::Cause;
+use broker::ConnectionEndCause;
 use mqtt::Reason;
 
-/// Events of one client id that are remembered.
+/// Maximum number of events that are kept for one client id.
 const OF_CLIENT_MAX: usize = 20;
-/// Events of one list, and those that all shards of a node together remember.
+/// Maximum number of events in one list. `OF_NODE_MAX` is the maximum for all shards of a node together.
 const OF_LIST_MAX: usize = 64;
 const OF_NODE_MAX: usize = 10_000;
 
-/// An event of a client id.
+/// A past connect, disconnect or refusal of a client id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PastEvent {
     /// Milliseconds since 1970.
     pub at: u64,
-    pub what: What,
+    pub what: PastEventKind,
     pub address: IpAddr,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum PastEventKind {
     Connected,
-    Disconnected(Cause),
+    Disconnected(ConnectionEndCause),
     Refused(Reason),
 }
 
-/// The events of a shard.
-pub struct History {
+/// The recent connection events of a shard's clients.
+pub struct ConnectionHistory {
     hasher: RandomState,
-    lists: Vec<List>,
+    lists: Vec<EventBucket>,
 }
 
-/// Events, the oldest first. Their marks lie apart, so that a search reads little memory.
+/// Events, oldest first. Their client hashes (`marks`) are stored separately, so that a search reads little memory.
 #[derive(Clone, Default)]
-struct List {
+struct EventBucket {
     marks: VecDeque<u32>,
     events: VecDeque<PackedEvent>,
-    /// The addresses of the events that have no IPv4 address, in their order.
+    /// The IPv6 addresses of the events that have no IPv4 address, in event order.
     ipv6: VecDeque<Ipv6Addr>,
 }
 
-/// A [`PastEvent`] in less than half of its bytes.
+/// A [`PastEvent`] packed into less than half of its size.
 #[derive(Clone, Copy)]
 struct PackedEvent {
-    /// The low bytes of the time, which last for 8,900 years.
+    /// The low six bytes of the time in milliseconds, which are enough for 8,900 years.
     at: [u8; 6],
-    what: What,
+    what: PastEventKind,
     ipv4: Option<Ipv4Addr>,
 }
 
-impl History {
-    pub fn new(shards: usize) -> History {
+impl ConnectionHistory {
+    pub fn new(shards: usize) -> ConnectionHistory {
         let lists = OF_NODE_MAX.div_ceil(OF_LIST_MAX * shards.max(1));
-        History { hasher: RandomState::new(), lists: vec![List::default(); lists] }
+        ConnectionHistory { hasher: RandomState::new(), lists: vec![EventBucket::default(); lists] }
     }
 
-    pub fn note(&mut self, client: &str, event: PastEvent) {
+    pub fn record_event(&mut self, client: &str, event: PastEvent) {
         let (list, mark) = self.locate(client);
-        let List { marks, events, ipv6 } = &mut self.lists[list];
-        // A client that connects again and again pushes out only its own events.
+        let EventBucket { marks, events, ipv6 } = &mut self.lists[list];
+        // A client that reconnects repeatedly evicts only its own events.
         let forgotten = if marks.iter().filter(|other| **other == mark).count() == OF_CLIENT_MAX {
             marks.iter().position(|other| *other == mark)
         } else {
@@ -92,9 +92,9 @@ impl History {
     }
 
     /// Returns the events of a client id, the oldest first.
-    pub fn of(&self, client: &str) -> Vec<PastEvent> {
+    pub fn events_of_client(&self, client: &str) -> Vec<PastEvent> {
         let (list, mark) = self.locate(client);
-        let List { marks, events, ipv6 } = &self.lists[list];
+        let EventBucket { marks, events, ipv6 } = &self.lists[list];
         let mut ipv6 = ipv6.iter().copied().map(IpAddr::V6);
         let events = events.iter().map_while(|&PackedEvent { at, what, ipv4 }| {
             let at = at.into_iter().fold(0, |time, byte| time << 8 | u64::from(byte));
@@ -103,7 +103,7 @@ impl History {
         marks.iter().zip(events).filter(|(other, _)| **other == mark).map(|(_, event)| event).collect()
     }
 
-    /// Returns the list and the mark of a client id. One look-up in 60 million finds an event of another client.
+    /// Returns the list index and the hash tag of a client id. One lookup in 60 million finds an event of another client.
     fn locate(&self, client: &str) -> (usize, u32) {
         let hash = self.hasher.hash_one(client);
         ((hash >> 32) as usize % self.lists.len(), hash as u32)
@@ -116,28 +116,37 @@ mod tests {
 
     fn event(at: u64) -> PastEvent {
         let address = if at.is_multiple_of(3) { [at as u16; 8].into() } else { [at as u8; 4].into() };
-        PastEvent { at: 1_800_000_000_000 + at, what: What::Disconnected(Cause::KeepAlive), address }
+        PastEvent {
+            at: 1_800_000_000_000 + at,
+            what: PastEventKind::Disconnected(ConnectionEndCause::KeepAlive),
+            address,
+        }
     }
 
     #[test]
     fn each_client_id_has_its_latest_events() {
-        let mut history = History::new(OF_NODE_MAX);
-        history.note("b", event(0));
-        (0..500).for_each(|at| history.note("a", event(at)));
-        assert_eq!(history.of("a"), (480..500).map(event).collect::<Vec<_>>());
-        assert_eq!((history.of("b"), history.of("c")), (vec![event(0)], vec![]));
+        let mut history = ConnectionHistory::new(OF_NODE_MAX);
+        history.record_event("b", event(0));
+        (0..500).for_each(|at| history.record_event("a", event(at)));
+        assert_eq!(history.events_of_client("a"), (480..500).map(event).collect::<Vec<_>>());
+        assert_eq!((history.events_of_client("b"), history.events_of_client("c")), (vec![event(0)], vec![]));
     }
 
     #[test]
     fn the_oldest_events_are_forgotten() {
-        let mut history = History::new(4);
-        history.note("early", event(0));
+        let mut history = ConnectionHistory::new(4);
+        history.record_event("early", event(0));
         for number in 0..20_000 {
-            history.note(&format!("{number}"), event(number));
-            history.note("busy", event(number));
+            history.record_event(&format!("{number}"), event(number));
+            history.record_event("busy", event(number));
         }
-        assert!(history.of("early").is_empty() && history.of("busy").len() == OF_CLIENT_MAX);
+        assert!(
+            history.events_of_client("early").is_empty()
+                && history.events_of_client("busy").len() == OF_CLIENT_MAX
+        );
         assert_eq!(history.lists.iter().map(|list| list.events.len()).sum::<usize>(), 2_560);
-        assert!((19_600..20_000).all(|number| history.of(&format!("{number}")) == [event(number)]));
+        assert!(
+            (19_600..20_000).all(|number| history.events_of_client(&format!("{number}")) == [event(number)])
+        );
     }
 }

@@ -7,7 +7,7 @@ mod kinds;
 mod reader;
 
 use broker::routes::Destination;
-use cluster::bus::lane::{Full, Lane, Limits};
+use cluster::bus::lane::{Lane, LaneFull, Limits};
 use cluster::{Incarnation, NodeId};
 use consensus::Bytes;
 use mio::{Interest, Registry, Token};
@@ -16,28 +16,29 @@ use mqtt::message::IN_PLACE_BYTES_MIN;
 use net::wire::Wire;
 
 use super::frame_batch::FrameBatch;
-use absence::Dropped;
+use absence::LaneDropCounts;
 use data_lane::DataLane;
 use kinds::{ALIVE, FORWARD, REPLICA};
-use reader::{Frames, LaneReader};
+use reader::{FrameCollector, LaneReader};
 
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
 const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
-/// Publishers to a peer are paused while its connected lane has less capacity than this. A lane with this much capacity takes any message.
+/// Publishers to a peer are paused while its connected lane has fewer free bytes than this. This much is enough for any
+/// message.
 const FREE_BYTES_MIN: usize = LIMITS.buffer_bytes_max / 4;
-/// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
+/// Replica frames up to this size, such as heartbeats and votes, are queued even if the lane is more than half full.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
 /// Maximum bytes of one read from a lane.
 const READ_BYTES: usize = 272 << 10;
-/// Maximum size of the buffers for received frames that are kept from turn to turn.
+/// Maximum total size of the buffers for received frames that are kept for reuse between loop iterations.
 const RECEIVED_BUFFER_MAX: usize = 1 << 20;
-/// Bytes that the kernel holds of a lane beside those in flight. A new frame waits for all of them.
+/// Maximum unsent bytes of a lane in the kernel, besides those in flight. A new frame has to wait behind all of them.
 const UNSENT_BYTES_MAX: u32 = 256 << 10;
-/// Milliseconds after which a socket that takes nothing counts as stalled.
+/// Milliseconds after which a socket that accepts no data counts as stalled.
 const STALLED_MS: u64 = 100;
 /// Maximum incoming lanes of one peer. A peer has one for each of its shards.
 const PEER_LANES_MAX: usize = 256;
-/// Maximum bytes of incomplete frames of one peer. Above it only the lane with most of them is read.
+/// Maximum bytes of incomplete frames from one peer. Above this, only the lane with the most incomplete bytes is read.
 const PEER_UNFINISHED_MAX: usize = 64 << 20;
 
 /// All data lanes of a shard.
@@ -49,17 +50,17 @@ pub struct Lanes {
     buffer: Vec<u8>,
     /// Requests of [`Lanes::await_flush`], with the number of frames that each lane must deliver.
     flush_queries: Vec<(u64, Vec<(usize, u64)>)>,
-    /// Some lane has less capacity than [`FREE_BYTES_MIN`].
+    /// True if some lane has fewer free bytes than [`FREE_BYTES_MIN`].
     is_full: bool,
-    /// The last peer that has got a message while its socket took no more.
+    /// The last peer for which a message was queued while its socket was not writable.
     blocked: Option<Destination>,
     /// Bytes from and to other nodes since the start.
     bytes: LaneBytes,
-    /// Frames for the replica that have come in this turn, with their senders.
+    /// Frames for the replica that have arrived in this loop iteration, with their senders.
     replica_frames: Vec<(NodeId, Bytes)>,
-    /// Frames of this turn for members of shared groups on peers that are down.
+    /// Frames for shared group members on peers that are down. They are redirected to other members in this loop iteration.
     orphans: Vec<(Destination, Vec<u8>)>,
-    dropped: Dropped,
+    dropped: LaneDropCounts,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,11 +76,11 @@ pub struct LaneMetrics {
     pub bytes_sent: u64,
     /// Bytes of frames that the peers have not acknowledged.
     pub bytes_waiting: u64,
-    /// Longest time for which a frame waits for its acknowledgement, in milliseconds.
+    /// Longest time in milliseconds that a frame has been waiting for its acknowledgement.
     pub lag_ms: u64,
 }
 
-/// Frames to a peer that it has not acknowledged.
+/// The amount of data sent or queued to a peer that the peer has not acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct LaneBacklog {
     pub peer: Destination,
@@ -97,7 +98,7 @@ impl LaneMetrics {
     }
 }
 
-/// Frames of peers that were read in a turn. They are handled after all lanes have been read.
+/// Frames from peers that were read in one loop iteration. They are handled after all lanes have been read.
 #[derive(Default)]
 pub struct ReceivedFrames {
     runs: Vec<(Destination, FrameBatch)>,
@@ -105,7 +106,7 @@ pub struct ReceivedFrames {
 }
 
 impl ReceivedFrames {
-    /// Lets `handle` empty the batch of each lane in turn. A few buffers are kept.
+    /// Calls `handle` to empty the batch of each lane, and keeps a few buffers for reuse.
     #[inline]
     pub fn drain(&mut self, mut handle: impl FnMut(Destination, &mut FrameBatch)) {
         for (peer, mut frames) in self.runs.drain(..) {
@@ -132,31 +133,31 @@ impl Lanes {
             bytes: LaneBytes::default(),
             replica_frames: Vec::new(),
             orphans: Vec::new(),
-            dropped: Dropped::default(),
+            dropped: LaneDropCounts::default(),
         }
     }
 
     /// Queues a frame for a peer. Returns false if there is no lane, or no capacity in it.
     pub fn push(&mut self, peer: Destination, frame: [&[u8]; 2]) -> bool {
-        self.push_by(peer, frame, |lane| lane.push_pieces(FORWARD, frame))
+        self.push_with(peer, frame, |lane| lane.push_pieces(FORWARD, frame))
     }
 
-    /// The same for the frame that consists of `head` and a message, which is written from its own buffer.
+    /// Like [`Lanes::push`], for a frame that consists of `head` and a message. The message is not copied.
     pub fn push_shared(&mut self, peer: Destination, head: &[u8], message: &Message) -> bool {
         let tail = Bytes::from_owner(message.clone());
-        self.push_by(peer, [head, message.as_bytes()], |lane| lane.push_shared(FORWARD, head, tail))
+        self.push_with(peer, [head, message.as_bytes()], |lane| lane.push_shared(FORWARD, head, tail))
     }
 
     #[inline]
-    fn push_by(
+    fn push_with(
         &mut self,
         peer: Destination,
         frame: [&[u8]; 2],
-        push: impl FnOnce(&mut Lane) -> Result<(), Full>,
+        push: impl FnOnce(&mut Lane) -> Result<(), LaneFull>,
     ) -> bool {
-        let Some(at) = self.outgoing(peer) else { return false };
+        let Some(at) = self.outgoing_index(peer) else { return false };
         if self.lanes[at].wire.is_none() {
-            self.prepare_unconnected(at, frame);
+            self.make_room_while_disconnected(at, frame);
         }
         let lane = &mut self.lanes[at];
         let is_taken = push(&mut lane.lane).is_ok();
@@ -167,9 +168,9 @@ impl Lanes {
         is_taken
     }
 
-    /// Queues a frame of the replica, which repeats what is lost. So it neither waits for a connection nor fills a slow one.
+    /// Queues a replica frame, or drops it if the lane is disconnected or too full. The replica retransmits lost frames.
     pub fn push_replica_frame(&mut self, peer: Destination, frame: Vec<u8>) {
-        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
+        let Some(lane) = self.outgoing_index(peer).map(|at| &mut self.lanes[at]) else { return };
         if lane.wire.is_some()
             && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN)
         {
@@ -184,9 +185,10 @@ impl Lanes {
         std::mem::take(&mut self.replica_frames)
     }
 
-    /// Makes the peer show that it is alive. If no frame awaits an acknowledgement, one is sent for this purpose.
-    pub fn ask_alive(&mut self, peer: Destination) {
-        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]).filter(|lane| lane.wire.is_some())
+    /// Probes whether the peer is alive. If no frame awaits an acknowledgement, an empty frame is sent to trigger one.
+    pub fn probe_liveness(&mut self, peer: Destination) {
+        let Some(lane) =
+            self.outgoing_index(peer).map(|at| &mut self.lanes[at]).filter(|lane| lane.wire.is_some())
         else {
             return;
         };
@@ -196,56 +198,58 @@ impl Lanes {
         }
     }
 
-    /// Notes a request that [`Lanes::flushed`] answers once peers have received all frames pushed so far.
+    /// Registers a flush request. [`Lanes::take_completed_flushes`] returns it once peers have received all frames queued so
+    /// far.
     pub fn await_flush(&mut self, query: u64) {
         let marks = self.out.iter().flatten().map(|at| (*at, self.lanes[*at].lane.stats().pushed));
         self.flush_queries.push((query, marks.collect()));
     }
 
-    /// Returns the requests whose frames have all arrived. Lanes without a connection do not count.
-    pub fn flushed(&mut self) -> Vec<u64> {
+    /// Returns the flush requests whose frames have all arrived. Lanes without a connection are ignored.
+    pub fn take_completed_flushes(&mut self) -> Vec<u64> {
         let lanes = &self.lanes;
         let is_flushed = |(at, pushed): &(usize, u64)| {
-            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.done() >= *pushed)
+            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.finished_frames() >= *pushed)
         };
         let over = self.flush_queries.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
         over.map(|(query, _)| query).collect()
     }
 
-    /// Returns whether the lanes have capacity for the next message, however long it is. Must be called before each message, as many
-    /// may come in one turn.
+    /// Returns whether the lanes have capacity for the next message, whatever its size. Must be called before each message,
+    /// because one loop iteration may handle many messages.
     pub fn have_capacity(&self) -> bool {
         !self.is_full
     }
 
     /// Returns whether messages for a destination have to wait until its lane has capacity.
     pub fn is_full_to(&self, destination: Destination) -> bool {
-        destination.is_peer() && self.outgoing(destination).is_some_and(|at| self.lanes[at].is_full())
+        destination.is_peer() && self.outgoing_index(destination).is_some_and(|at| self.lanes[at].is_full())
     }
 
-    /// Takes the last peer that has got a message while its socket took no more.
-    pub fn take_blocked(&mut self) -> Option<Destination> {
+    /// Returns and clears the last peer for which a message was queued while its socket was not writable.
+    pub fn take_blocked_peer(&mut self) -> Option<Destination> {
         self.blocked.take()
     }
 
-    /// Returns whether frames wait for the link to a peer. A stalled link does not count: the lane is its buffer.
+    /// Returns whether frames wait because the link to a peer is slow. A stalled link does not count: its frames are just
+    /// buffered.
     pub fn is_congested(&self, peer: Destination, now: u64) -> bool {
-        let lane = self.outgoing(peer).map(|at| &self.lanes[at]);
+        let lane = self.outgoing_index(peer).map(|at| &self.lanes[at]);
         lane.is_some_and(|lane| lane.wire.is_some() && !lane.writable && now < lane.written_at + STALLED_MS)
     }
 
-    /// The peer serves in this process. Frames wait for a connection from now on.
-    pub fn peer_up(&mut self, peer: Destination, run: Incarnation) {
-        let at = self.outgoing_or_new(peer);
-        self.renew(at, run);
+    /// Records that the peer is up, as the process `run`. From now on its frames wait for a connection.
+    pub fn handle_peer_up(&mut self, peer: Destination, run: Incarnation) {
+        let at = self.outgoing_index_or_insert(peer);
+        self.set_peer_incarnation(at, run);
         self.lanes[at].absence = None;
     }
 
-    fn outgoing(&self, peer: Destination) -> Option<usize> {
+    fn outgoing_index(&self, peer: Destination) -> Option<usize> {
         self.out.get(usize::from(peer.number())).copied().flatten()
     }
 
-    fn outgoing_or_new(&mut self, peer: Destination) -> usize {
+    fn outgoing_index_or_insert(&mut self, peer: Destination) -> usize {
         let slot = usize::from(peer.number());
         if self.out.len() <= slot {
             self.out.resize(slot + 1, None);
@@ -258,23 +262,23 @@ impl Lanes {
         at
     }
 
-    /// Attaches a new connection to the outgoing lane of a peer. Returns false if another one must be made.
-    pub fn connected_out(
+    /// Attaches a new connection to the outgoing lane of a peer. Returns false if the caller must open another connection.
+    pub fn attach_outgoing(
         &mut self,
         peer: Destination,
         mut made: super::message::LaneOut,
         registry: &Registry,
         now: cluster::Now,
     ) -> bool {
-        let at = self.outgoing_or_new(peer);
+        let at = self.outgoing_index_or_insert(peer);
         let _ = socket2::SockRef::from(&*made.wire.socket()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
         // A peer sends only acknowledgements on this lane.
-        !self.renew(at, made.incarnation)
+        !self.set_peer_incarnation(at, made.incarnation)
             || self.attach(at, made.wire, &made.rest, registry, now, &mut FrameBatch::default())
     }
 
     /// Attaches a new connection to a peer's lane. Frames that came with it are appended to `frames`.
-    pub fn connected_in(
+    pub fn attach_incoming(
         &mut self,
         lane_in: super::message::LaneIn,
         registry: &Registry,
@@ -293,7 +297,7 @@ impl Lanes {
                 self.lanes.remove(at);
                 self.insert(peer, Some((node, incarnation, lane)))
             }
-            None if self.lanes.iter().filter(|(_, l)| l.is_of(node)).count() >= PEER_LANES_MAX => {
+            None if self.lanes.iter().filter(|(_, l)| l.is_from(node)).count() >= PEER_LANES_MAX => {
                 tracing::warn!(%node, "a peer has more data lanes than any node has shards: one is closed");
                 return;
             }
@@ -346,7 +350,8 @@ impl Lanes {
         (lane.readable, lane.writable, lane.has_ended) = (true, true, false);
         lane.reader = LaneReader::default();
         lane.wire = Some(wire);
-        let mut sink = Frames { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
+        let mut sink =
+            FrameCollector { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
         if let Err(why) = lane.lane.receive(rest, now, &mut sink) {
             lane.log_protocol_error(why);
             lane.wire = None;
@@ -358,7 +363,7 @@ impl Lanes {
 
     /// Removes all lanes of a peer that has left the cluster.
     pub fn remove_peer(&mut self, peer: Destination) {
-        let gone = self.outgoing(peer);
+        let gone = self.outgoing_index(peer);
         if let Some(at) = gone {
             self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].kept_messages());
         }
@@ -369,16 +374,16 @@ impl Lanes {
         }
     }
 
-    /// Notes an event of a lane's socket.
-    pub fn ready(&mut self, token: usize, readable: bool, writable: bool) {
+    /// Records a readiness event of a lane's socket.
+    pub fn mark_ready(&mut self, token: usize, readable: bool, writable: bool) {
         if let Some(lane) = self.lanes.get_mut(token - self.first_token) {
             lane.readable |= readable;
             lane.writable |= writable;
         }
     }
 
-    /// Notes that the peer has closed a lane's socket. The end may come together with the last bytes, and no later event repeats it.
-    pub fn note_end(&mut self, token: usize) {
+    /// Records that the peer has closed a lane's socket. The close event may come with the last bytes, and is not repeated.
+    pub fn mark_closed_by_peer(&mut self, token: usize) {
         if let Some(lane) = self.lanes.get_mut(token - self.first_token) {
             (lane.readable, lane.has_ended) = (true, true);
         }
@@ -400,11 +405,14 @@ impl Lanes {
         }
         let mut more = false;
         self.buffer.resize(READ_BYTES, 0);
-        let waiting = self.waiting();
+        let waiting = self.read_paused_lanes();
         for (_, lane) in self.lanes.iter_mut().filter(|(at, lane)| has_input(lane) && !waiting.contains(at)) {
             let (mut batch, before) = (received.spare.pop().unwrap_or_default(), self.bytes.received);
-            let mut frames =
-                Frames { forwarded: &mut batch, from: lane.sender(), replica: &mut self.replica_frames };
+            let mut frames = FrameCollector {
+                forwarded: &mut batch,
+                from: lane.sender(),
+                replica: &mut self.replica_frames,
+            };
             let outcome = lane.read(&mut self.buffer, now, &mut frames, &mut self.bytes.received);
             if self.bytes.received > before && std::mem::take(&mut lane.is_alive_asked) {
                 alive.push(lane.peer);
@@ -416,18 +424,19 @@ impl Lanes {
             }
             more |= lane.readable;
             if outcome.is_err() {
-                lane.disconnected(lost);
+                lane.handle_disconnect(lost);
             }
         }
-        // Only acknowledgements make space.
+        // Recompute `is_full` here, because only received acknowledgements free space in a lane.
         self.is_full = self.lanes.iter().any(|(_, lane)| lane.is_full());
         more
     }
 
-    /// Returns the lanes that must wait until another lane of the same peer has completed a large frame. So incomplete frames of
-    /// one peer need little more memory than one frame.
-    fn waiting(&self) -> Vec<usize> {
-        let unfinished = |l: &DataLane| if l.from.is_some() { l.reader.unfinished(&l.lane) } else { 0 };
+    /// Returns the lanes that must not be read until another lane of the same peer has completed a large frame. This keeps
+    /// the memory for one peer's incomplete frames close to the size of one frame.
+    fn read_paused_lanes(&self) -> Vec<usize> {
+        let unfinished =
+            |l: &DataLane| if l.from.is_some() { l.reader.incomplete_frame_bytes(&l.lane) } else { 0 };
         if self.lanes.iter().map(|(_, l)| unfinished(l)).sum::<usize>() <= PEER_UNFINISHED_MAX {
             return Vec::new();
         }
@@ -444,18 +453,18 @@ impl Lanes {
     /// Writes the queued frames, as far as the sockets take them.
     pub fn flush(&mut self, now: cluster::Now, lost: &mut Vec<Destination>) {
         for (_, lane) in &mut self.lanes {
-            lane.update_mark(now);
+            lane.update_lag_sample(now);
             if lane.wire.is_none() {
                 continue;
             }
             lane.lane.expire(now);
             if lane.has_output() && lane.write(now, &mut self.bytes.sent).is_err() {
-                lane.disconnected(lost);
+                lane.handle_disconnect(lost);
             }
         }
     }
 
-    /// Returns the metrics.
+    /// Returns the traffic and backlog metrics of the lanes.
     pub fn metrics(&self, now: cluster::Now) -> LaneMetrics {
         let out = || self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
         LaneMetrics {
@@ -466,9 +475,9 @@ impl Lanes {
         }
     }
 
-    /// Number of lanes with messages that a running peer has not acknowledged. Frames of the replica do not count: they never cease while
-    /// other nodes have traffic.
-    pub fn unacknowledged(&self) -> usize {
+    /// Returns the number of lanes with messages that a running peer has not acknowledged. Replica frames do not count,
+    /// because they never stop while other nodes have traffic.
+    pub fn unacknowledged_lane_count(&self) -> usize {
         let to_running = self.lanes.iter().filter(|(_, l)| l.from.is_none() && l.absence.is_none());
         to_running.filter(|(_, l)| l.lane.frames().any(|(kind, _)| kind == FORWARD)).count()
     }
@@ -479,7 +488,7 @@ impl Lanes {
         let backlog = |lane: &DataLane| LaneBacklog {
             peer: lane.peer,
             bytes: lane.lane.backlog() as u64,
-            frames: lane.lane.waiting(),
+            frames: lane.lane.unacknowledged_frames(),
         };
         out.map(backlog).collect()
     }

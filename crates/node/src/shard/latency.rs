@@ -1,18 +1,18 @@
 //! The time from reading a message to writing it, for the metrics.
 //!
-//! A turn of the shard reads first and writes last. So one look at the clock at each end of the turn is enough for all messages
-//! in between, however many they are.
+//! Each loop iteration (turn) of the shard reads first and writes last. So reading the clock once at each end of the
+//! iteration is enough for any number of messages.
 
 use std::time::Instant;
 
 use platform::histogram::Histogram;
 
-/// Measures the messages of a shard to clients.
+/// Measures the latency of the messages that a shard sends to clients.
 pub struct LatencyMeter {
     turn_began: Instant,
-    /// Messages that the shard had sent before this turn.
+    /// Number of messages that the shard had sent before this loop iteration.
     sent_before: u64,
-    /// When siblings read messages that arrived in this turn, and how many were sent to clients.
+    /// For each batch from a sibling shard in this iteration: when it was read, and how many messages were sent to clients.
     from_siblings: Vec<(Instant, u64)>,
     histogram: Histogram,
 }
@@ -27,25 +27,25 @@ impl LatencyMeter {
         }
     }
 
-    /// A turn begins. `sent` is the number of messages to clients since the start.
+    /// Starts a loop iteration. `sent` is the total number of messages sent to clients so far.
     pub fn begin_turn(&mut self, sent: u64) {
         self.turn_began = Instant::now();
         self.sent_before = sent;
     }
 
-    /// Returns when this turn has begun to read.
+    /// Returns the time at which the current loop iteration started.
     pub fn turn_began(&self) -> Instant {
         self.turn_began
     }
 
-    /// A batch of messages that a sibling has read has led to `count` messages to clients.
-    pub fn sibling_sent(&mut self, read_at: Instant, count: u64) {
+    /// Records that a batch, which a sibling shard read at `read_at`, has resulted in `count` messages to clients.
+    pub fn record_sibling_batch(&mut self, read_at: Instant, count: u64) {
         if count > 0 {
             self.from_siblings.push((read_at, count));
         }
     }
 
-    /// All output of the turn has been written.
+    /// Records the latencies of this loop iteration. Call this after all its output has been written.
     pub fn end_turn(&mut self, sent: u64) {
         let mut own = sent - self.sent_before;
         if own == 0 {
@@ -61,7 +61,7 @@ impl LatencyMeter {
         }
     }
 
-    /// The times so far.
+    /// Returns the histogram of all latencies measured so far.
     pub fn histogram(&self) -> &Histogram {
         &self.histogram
     }
@@ -79,7 +79,7 @@ mod tests {
         meter.begin_turn(10);
         let long_ago =
             meter.turn_began().checked_sub(Duration::from_secs(100)).expect("the clock runs longer");
-        meter.sibling_sent(long_ago, 3);
+        meter.record_sibling_batch(long_ago, 3);
         meter.end_turn(15);
         meter.begin_turn(15);
         meter.end_turn(15);

@@ -1,4 +1,4 @@
-//! Messages to a shard thread, and its notes to the control thread.
+//! Messages to a shard thread, and the notifications (notes) that a shard sends to the control thread.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::Grant;
-use broker::registry::Absence;
+use broker::registry::AbsenceReason;
 use broker::routes::Destination;
 use broker::stats::{Gauges, Stats};
-use broker::{ClientInfo, Extent, Revision, Stamp, StoredSession, Ticket, Zone};
+use broker::{ClientInfo, ReviewResult, RouteSyncScope, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
 use foldhash::fast::FixedState;
@@ -18,7 +18,7 @@ use net::listen::ListenSocket;
 use net::pipe::{ClientEnd, pipe};
 use net::socket::SocketTraffic;
 use net::stream::Stream;
-use net::tls::identity::Names;
+use net::tls::identity::CertNames;
 use net::wire::Wire;
 use platform::histogram::Histogram;
 use platform::inbox::Sender;
@@ -38,7 +38,7 @@ use crate::replica::message::{ReplicaMessage, Routes};
 use crate::status::{Denials, ReplicaStatus, StoredSessions};
 
 /// Returns the home shard of a client id.
-pub fn home(client: &str, shards: usize) -> usize {
+pub fn home_shard_index(client: &str, shards: usize) -> usize {
     use std::hash::BuildHasher;
     (FixedState::with_seed(0).hash_one(client) % shards as u64) as usize
 }
@@ -47,20 +47,20 @@ pub fn home(client: &str, shards: usize) -> usize {
 pub type Reply<T> = oneshot::Sender<T>;
 
 /// Answers a command. The receiver is gone if the caller timed out.
-pub fn answer<T>(reply: Reply<T>, value: T) {
+pub fn send_reply<T>(reply: Reply<T>, value: T) {
     let _ = reply.send(value);
 }
 
 /// A message to a shard thread.
 pub enum ShardMessage {
     /// A connection that another thread has accepted.
-    Adopt(Box<Adopted>),
+    Adopt(Box<TransferredConnection>),
     /// A connection that moves to the home shard of its client id.
-    Move(Box<Adopted>, Box<Login>),
-    /// The pipe of this connection can be read or written.
+    Move(Box<TransferredConnection>, Box<Login>),
+    /// The in-memory pipe of this connection can be read or written.
     PipeReady(u32),
-    /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
-    HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
+    /// A connection returns from the TLS handshake thread, with the outcome of [`Stream::advance_handshake`] or `TimedOut`.
+    HandshakeEnded(Box<TransferredConnection>, std::io::Result<bool>),
     /// Frames of a sibling shard. The sibling has read their messages at `read_at`.
     Forwards {
         from: Destination,
@@ -74,9 +74,10 @@ pub enum ShardMessage {
     },
     /// The connection of a peer's data lane to this shard.
     LaneIn(Box<LaneIn>),
-    /// Asks for [`Note::LanesFlushed`] with this number once peers have received all frames sent so far.
+    /// Asks for [`ShardNotification::LanesFlushed`] with this number once peers have received all frames sent so far.
     AwaitFlush(u64),
-    /// Asks for [`Note::Alive`] if a peer whose link is quiet answers on the data lane.
+    /// Asks the shard to probe a peer on the data lane, because its control link is quiet. Success is reported by
+    /// [`ShardNotification::Alive`].
     AskAlive {
         peer: Destination,
     },
@@ -87,9 +88,9 @@ pub enum ShardMessage {
         from: Destination,
         bytes: Vec<u8>,
     },
-    /// The answer to [`Note::Routes`].
+    /// The answer to [`ShardNotification::Routes`].
     RoutesIn(Ticket),
-    /// The answer to [`Note::AskExclusive`].
+    /// The answer to [`ShardNotification::AskExclusive`].
     Exclusive {
         ticket: Ticket,
         granted: Vec<bool>,
@@ -99,30 +100,30 @@ pub enum ShardMessage {
         ticket: Ticket,
         filter: Arc<str>,
     },
-    /// Ends a hold on a ticket of this shard, see [`broker::Shard::release`].
+    /// Ends one of the waits that delay the acknowledgement with this ticket. See [`broker::Shard::release`].
     Release(Ticket, Reason),
-    /// Ends the holds of retained messages that are committed.
+    /// Retained messages are committed to disk, so the acknowledgements with these tickets need not wait for them any more.
     Retained(Vec<Ticket>),
-    /// Asks for [`ShardMessage::Release`] once the effects of all earlier frames on sessions are on disk.
+    /// Asks for [`ShardMessage::Release`] once all session changes caused by earlier frames are on disk.
     AwaitStoring {
         from: usize,
         ticket: Ticket,
     },
-    /// So many awaited changes of this shard's sessions are on disk.
+    /// The given number of awaited changes of this shard's sessions is now on disk.
     ChangesStored(u64),
-    /// For the replica of the sessions, which shard 0 drives.
+    /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
-    /// That replica has taken a turn on its own thread.
+    /// The session replica has finished a turn on its own thread, and shard 0 can take it back.
     ReplicaTurnEnded,
-    /// From that replica.
+    /// Notifications from the session replica to this shard.
     Notices(broker::replicated::Notices),
-    /// The answer of a login check that took time.
+    /// The result of a slow authentication check that ran on another thread.
     LoginChecked {
         connection: u32,
         check: u64,
         answer: SlowAnswer,
     },
-    /// The answers of back ends about permissions.
+    /// The answers of back ends to an ACL request.
     AclAnswered(Box<AclAnswers>),
     /// A command of another thread of this node.
     Command(ShardCommand),
@@ -134,26 +135,26 @@ pub enum ShardMessage {
     Stop,
 }
 
-/// The answers of back ends to a shard's request.
+/// The answers of back ends to a shard's ACL request.
 pub struct AclAnswers {
     pub connection: u32,
     pub query: u64,
     pub answers: Vec<AclAnswer>,
 }
 
-/// Clients with the bytes that are kept for them, the largest first, and the bytes of all clients.
+/// The clients that use the most memory, with their bytes, largest first; and the total bytes of all clients.
 pub type LargestClients = (Vec<(Arc<str>, usize)>, usize);
 
 /// A client that reads more slowly than it gets messages.
 pub struct CongestedClient {
     pub client: ClientInfo,
-    /// Bytes that wait for the client.
+    /// Bytes of output that are queued for the client.
     pub bytes: usize,
-    /// Time without congestion after which its alarm ends.
+    /// Time without congestion after which the client's congestion alarm ends.
     pub sustained: std::time::Duration,
 }
 
-/// The treatment of a feature's messages by a full queue that refuses publishers.
+/// Says whether a full queue that refuses publishers also refuses the messages that a feature publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// The queue refuses them. Their source still has them.
@@ -162,8 +163,8 @@ pub enum Admission {
     Accepted,
 }
 
-/// A [`ShardCommand::PublishAll`] during the review of its messages.
-pub struct Batch {
+/// A [`ShardCommand::PublishAll`] whose messages are being checked by an external hook (review).
+pub struct BatchUnderReview {
     pub(super) unreviewed: std::vec::IntoIter<Message>,
     pub(super) reviewed: Vec<Message>,
     pub(super) admission: Admission,
@@ -171,117 +172,117 @@ pub struct Batch {
 }
 
 /// Limits that an operator sets for one client, until it connects again.
-pub enum NewLimits {
-    /// Limits on its input; `None`: those of its listener.
+pub enum ClientLimitOverride {
+    /// Rate limits on the client's input; `None` restores the limits of its listener.
     Rate(Option<RateLimits>),
-    /// Limit on the messages that it may publish; `None`: that of its listener.
+    /// Quota of messages that the client may publish; `None` restores the quota of its listener.
     Quota(Option<Rate>),
-    /// Seconds.
+    /// A new keep-alive in seconds.
     KeepAlive(u16),
 }
 
-/// Facts that came with a client's login, and the client as ACL back ends see it.
+/// The permissions that a client got at its login, and its profile for ACL back ends.
 type KnownLogin = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 
 /// A command about some clients of a shard.
 pub enum ClientCommand {
-    /// Facts about those clients that are here, the traffic of their sockets, and their denials.
+    /// Returns details, socket traffic and ACL denials of the listed clients that are on this shard.
     Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
-    /// The login of a client: facts that came with it, and the client as ACL back ends see it.
+    /// Returns the permissions that a client got at its login, and its profile for ACL back ends.
     Login { client: String, reply: Reply<KnownLogin> },
     /// The latest events of a client id, the oldest first.
     History { client: String, reply: Reply<Vec<PastEvent>> },
     /// Ends a connection and its session; `false` if there is none.
     Kick { client: String, reply: Reply<bool> },
-    /// Ends those of these sessions that are here and have no connection. The answer has their ids.
+    /// Ends the listed sessions that are on this shard and have no connection. Replies with their client ids.
     EndAbsent { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
-    /// Subscribes on behalf of a client; `false` if it is not here.
+    /// Subscribes on behalf of a client. Replies `false` if the client is not on this shard.
     Subscribe { client: String, filter: String, qos: QoS, reply: Reply<bool> },
     /// Removes a subscription of a client; `false` if there is none.
     Unsubscribe { client: String, filter: String, reply: Reply<bool> },
-    /// Changes the limits of a connected client; `false` if it is not here.
-    Limit { client: String, limits: NewLimits, reply: Reply<bool> },
-    /// Clears the ACL cache of one client or of all; `false` if that client is not here.
+    /// Changes the limits of a connected client. Replies `false` if the client is not on this shard.
+    Limit { client: String, limits: ClientLimitOverride, reply: Reply<bool> },
+    /// Clears the ACL cache of one client or of all. Replies `false` if the given client is not on this shard.
     ClearAclCache { client: Option<String>, reply: Reply<bool> },
     /// Ends the sessions that a new ban matches.
     Ban { kind: Kind, who: String },
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
-    /// See [`broker::Shard::evict_clients`].
-    SendAway { count: usize, eviction: broker::Eviction, reply: Reply<usize> },
-    /// See [`broker::Shard::begin_push`].
+    /// Disconnects up to `count` clients during an evacuation or stop. See [`broker::Shard::evict_clients`].
+    SendAway { count: usize, eviction: broker::EvictionOptions, reply: Reply<usize> },
+    /// Starts offering up to `count` offline sessions to peers. See [`broker::Shard::begin_push`].
     BeginPush { count: usize, recipients: Vec<Destination> },
-    /// See [`broker::Shard::continue_push`].
-    ContinuePush { batch: usize, reply: Reply<Option<broker::Moves>> },
-    /// See [`broker::Shard::pass_on_wills`].
+    /// Offers the next batch of offline sessions to peers. See [`broker::Shard::continue_push`].
+    ContinuePush { batch: usize, reply: Reply<Option<broker::SessionMoveCounts>> },
+    /// Hands the pending wills of evicted clients to these peers. See [`broker::Shard::pass_on_wills`].
     PassOnWills(Vec<Destination>),
-    /// The clients for which most memory is used.
+    /// Returns the clients that use the most memory.
     LargestClients { count: usize, reply: Reply<LargestClients> },
-    /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.
+    /// Returns the clients whose socket send buffer is full, in zones with `conn_congestion.alarm`.
     Congested(Reply<Vec<CongestedClient>>),
 }
 
 /// Whether a shard keeps its empty buffers for the next messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pools {
+pub enum BufferPoolPolicy {
     Keep,
     Free,
 }
 
 /// A command to a shard as a whole.
 pub enum ShardCommand {
-    /// The messages that were dropped or refused since the last such command.
+    /// Returns and resets the counts of dropped and refused messages.
     TakeDrops(Reply<broker::Drops>),
     /// Replaces the filters of an observer. `routed` is dropped when all nodes know them.
     Subscribe { id: u64, filters: Vec<String>, routed: Reply<()> },
     /// Checks the permissions of all clients again.
     RecheckAcl,
-    /// Takes the sources of authentication and authorization that are in force now.
+    /// Switches to the current sources of authentication and authorization.
     RenewSources(Reply<()>),
-    /// The answers of new sources about the will of a connected client.
+    /// The answers of newly configured ACL back ends about the will of a connected client.
     WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
-    /// Replaces the settings of the machine.
+    /// Replaces the settings of the shard's state machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
-    /// Replaces the rules of all listeners, for new connections at once. [`ShardCommand::RenewSome`] does the rest.
-    Renew(Arc<Generation>),
-    /// Brings some clients to the last generation. The answer is true while others are left.
+    /// Replaces the rules of all listeners. New connections get them at once, existing ones by [`ShardCommand::RenewSome`].
+    Renew(Arc<ListenerGeneration>),
+    /// Applies the latest listener settings to some of the clients. Replies true while more clients are left.
     RenewSome(Reply<bool>),
     /// Milliseconds for which messages have waited for each peer.
     LaneLags(Reply<Vec<(Destination, u64)>>),
     /// Messages that each peer has not acknowledged.
     LaneBacklogs(Reply<Vec<LaneBacklog>>),
-    /// Sessions on disk, and connections that wait for it.
+    /// Returns the number of sessions on disk, and of connections that wait for the disk.
     DurableSessions(Reply<StoredSessions>),
-    /// See [`broker::Shard::adopt_all`].
+    /// Starts moving all persistent sessions into the Raft log. See [`broker::Shard::adopt_all`].
     AdoptAll(Reply<usize>),
     /// The node stops, so messages that still wait for other nodes count as dropped.
     Abandon,
     /// Publishes a message of the node itself.
     Publish(Message),
-    /// The result of the review of a client's message.
-    Reviewed(Box<(ReviewId, Revision)>),
-    /// The same for a message of a batch.
-    BatchReviewed(Box<(Batch, Message, Revision)>),
-    /// See [`crate::Publisher::publish`].
+    /// The result of the check of a client's message by an external hook (review).
+    Reviewed(Box<(ReviewId, ReviewResult)>),
+    /// Like `Reviewed`, for one message of a [`ShardCommand::PublishAll`] batch.
+    BatchReviewed(Box<(BatchUnderReview, Message, ReviewResult)>),
+    /// Publishes all messages or none. See [`crate::Publisher::publish`].
     PublishAll { messages: Vec<Message>, admission: Admission, reply: Reply<Option<oneshot::Receiver<()>>> },
-    /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
-    /// for these sessions are.
+    /// Splits the messages into those that the replicated sessions refuse now, and the rest. With `is_behind`, earlier
+    /// messages were refused, so all messages for replicated sessions count as refused, to keep their order.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
-    /// The routes that only the replicated sessions know. For shard 0.
+    /// Returns the routes that only the replicated sessions have. Must be sent to shard 0.
     ReplicatedRoutes(Reply<Option<Routes>>),
     /// The metrics of the shard.
     Metrics(Reply<Box<ShardMetrics>>),
-    /// Closes the sockets of a listener. Its clients stay.
+    /// Closes the listening sockets of a listener. Its clients stay connected.
     Unlisten { listener: Arc<String>, reply: Reply<()> },
-    /// Accepts clients on this socket, in place of an earlier one of the listener.
+    /// Accepts clients on this socket, which replaces any earlier socket of the listener.
     Listen(Arc<Listener>, ListenSocket),
-    /// Closes all listeners. Their clients stay.
+    /// Closes all listeners. Their clients stay connected.
     UnlistenAll(Reply<()>),
     /// Closes all listeners and tells all clients that the node stops.
     Drain(Reply<()>),
     /// Number of connections with output that the kernel has not taken yet.
     Unflushed(Reply<usize>),
-    /// Takes back sessions that were stored, with their zones.
+    /// Restores sessions that were read from disk, each with its zone.
     Restore { sessions: Vec<(StoredSession, Arc<Zone>)>, reply: Reply<()> },
     /// Disconnects all clients, as a stop does, but keeps the listeners open.
     DisconnectAll,
@@ -291,23 +292,23 @@ pub enum ShardCommand {
     Barrier(Reply<()>),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
-    /// The same after the shard has given up the capacity of a peak.
-    Shrink(Pools),
-    /// Records that were made outside the shards.
+    /// Frees the shard's spare capacity after a load peak, and returns the freed memory to the operating system.
+    Shrink(BufferPoolPolicy),
+    /// Appends sink records that were made outside the shards to the Raft log, without a confirmation.
     LogRecords(broker::replicated::Records),
-    /// See [`crate::Publisher::record`].
+    /// Appends sink records to the Raft log, with a confirmation. See [`crate::Publisher::append_records`].
     LogAllRecords(broker::replicated::Records, Reply<Option<oneshot::Receiver<()>>>),
 }
 
 /// The listeners after a change of the settings.
 #[derive(Default)]
-pub struct Generation {
+pub struct ListenerGeneration {
     /// See [`Listener::generation`].
     pub number: u64,
     pub listeners: Vec<Arc<Listener>>,
 }
 
-/// The counters of a shard since its start, and its present numbers.
+/// The counters of a shard since its start, and its current gauges.
 pub struct ShardMetrics {
     pub stats: Stats,
     pub traffic: Traffic,
@@ -318,12 +319,12 @@ pub struct ShardMetrics {
 }
 
 /// A connection in transit to another thread.
-pub struct Adopted {
+pub struct TransferredConnection {
     pub stream: Stream,
     pub listener: Arc<Listener>,
     pub peer: SocketAddr,
     /// Client id and user name from the client's certificate.
-    pub names: Option<Arc<Names>>,
+    pub names: Option<Arc<CertNames>>,
     pub gateway: Option<GatewayLogin>,
     /// Input that was read and is not decoded yet.
     pub bytes: Vec<u8>,
@@ -331,7 +332,7 @@ pub struct Adopted {
 
 /// A connection for this node's data lane to a peer.
 pub struct LaneOut {
-    /// The process of the peer that answered.
+    /// The incarnation (process) of the peer that answered.
     pub incarnation: Incarnation,
     pub wire: Wire,
     pub rest: Vec<u8>,
@@ -354,34 +355,34 @@ pub enum PeerChange {
     Claim { peer: Destination, client: Arc<str>, stamp: Stamp },
     /// The peer has released a client id.
     Release { peer: Destination, client: Arc<str> },
-    /// The peer does not serve any more.
-    Masked(Destination, Absence),
+    /// The peer is down.
+    Masked(Destination, AbsenceReason),
     /// Messages to the peer may be lost, as it had counted this node as down.
     Interrupted(Destination),
-    /// The peer serves, in this process.
+    /// The peer is up, with this incarnation.
     Unmasked(Destination, Incarnation),
-    /// The peer has this name.
+    /// Sets the name of the peer.
     Named(Destination, String),
     /// The peer has left the cluster.
     Forgotten(Destination),
 }
 
-/// A message of a shard to the control thread. Control takes the notes of a shard in their order.
-pub enum Note {
+/// A notification from a shard to the control thread, which handles the notifications of each shard in order.
+pub enum ShardNotification {
     /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it.
     Route { filter: Arc<str>, on: bool },
     /// Number of members that a shared group has in this shard.
     Members { key: Arc<str>, count: broker::routes::GroupCount },
-    /// Persistent sessions of this shard have subscribed a filter, or none has any more.
+    /// The shard has got its first persistent session with this filter (`on`), or has lost its last one.
     Lasting { key: Arc<str>, on: bool },
-    /// A change of the persistent sessions behind the routes.
+    /// A change of the persistent sessions that subscribe to this node's routes.
     Holders(broker::holders::HolderChange),
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },
     /// A handoff message for the home shard of a client id at a peer.
-    Handoff { peer: Destination, bytes: broker::Parcel },
-    /// Asks for [`ShardMessage::RoutesIn`] once all earlier notes are in force.
-    Routes { extent: Extent, ticket: Ticket },
+    Handoff { peer: Destination, bytes: broker::ByteChain },
+    /// Asks for [`ShardMessage::RoutesIn`] once all earlier notifications of this shard have taken effect.
+    Routes { extent: RouteSyncScope, ticket: Ticket },
     /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.
     LogRoutes { changes: Vec<broker::routes::Change>, ticket: Ticket },
     /// Asks for exclusive filters for a client.
@@ -410,7 +411,7 @@ impl From<ClientCommand> for ShardMessage {
     }
 }
 
-/// A shard, for all other threads.
+/// Handle through which other threads send messages to a shard.
 #[derive(Clone)]
 pub struct ShardHandle {
     pub sender: Sender<ShardMessage>,
@@ -429,20 +430,27 @@ impl ShardHandle {
         &self,
         query: impl FnOnce(ShardView<'_>) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
-        self.ask(|reply| ShardMessage::Query(Box::new(|view| answer(reply, query(view)))))
+        self.ask(|reply| ShardMessage::Query(Box::new(|view| send_reply(reply, query(view)))))
     }
 
-    /// Connects a client that the listener has admitted. From now on the shard counts its end.
-    pub(crate) fn connect(
+    /// Connects an admitted client through an in-memory pipe. The shard updates the listener's counters when the client
+    /// leaves.
+    pub(crate) fn connect_via_pipe(
         &self,
         listener: Arc<Listener>,
         peer: SocketAddr,
-        names: Option<Arc<Names>>,
+        names: Option<Arc<CertNames>>,
         gateway: Option<GatewayLogin>,
     ) -> ClientEnd {
         let (client, server) = pipe();
-        let adopted =
-            Adopted { stream: Stream::Pipe(server), listener, peer, names, gateway, bytes: Vec::new() };
+        let adopted = TransferredConnection {
+            stream: Stream::Pipe(server),
+            listener,
+            peer,
+            names,
+            gateway,
+            bytes: Vec::new(),
+        };
         self.sender.send(ShardMessage::Adopt(Box::new(adopted)));
         client
     }
@@ -454,7 +462,7 @@ impl ShardHandle {
 }
 
 /// Sends a message to every shard.
-pub fn to_all(shards: &[ShardHandle], mut message: impl FnMut() -> ShardMessage) {
+pub fn send_to_all_shards(shards: &[ShardHandle], mut message: impl FnMut() -> ShardMessage) {
     for shard in shards {
         shard.sender.send(message());
     }

@@ -1,5 +1,6 @@
 //! The shard threads. Each runs an epoll loop over its clients' sockets and its data lanes, and drives one `broker::Shard`.
-//! Messages from other threads come through the inbox. Outgoing messages leave in one batch per receiver and turn.
+//! Messages from other threads come through the inbox. Outgoing messages are sent in one batch per receiver and loop
+//! iteration.
 
 mod authentication;
 mod bulk;
@@ -43,35 +44,35 @@ use platform::double_buffer::Reader;
 
 use crate::availability::ServiceState;
 use crate::control::message::ControlHandle;
-use crate::delayed::Delayed;
-use crate::events::Watchers;
-use crate::pressure::Gauge;
+use crate::delayed::DelayedStore;
+use crate::events::NodeEventWatchers;
+use crate::pressure::MemoryGauge;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
 
-pub use start::{Unstarted, prepare};
+pub use start::{UnstartedShard, prepare_shard};
 
 /// State that all shards of a node share.
-pub struct Shared {
+pub struct SharedNodeState {
     /// Number of shards.
     pub shards: usize,
-    /// `node.coalesce_wakeups`.
+    /// The setting `node.coalesce_wakeups`.
     pub coalesces_wakeups: AtomicBool,
-    /// `node.io_uring`.
+    /// The setting `node.io_uring`.
     pub tries_io_uring: bool,
     /// Filters that are subscribed on other shards and nodes.
     pub interest: Reader<Interest>,
     /// Retained messages of the node.
     pub retained: Arc<RwLock<RetainedStore>>,
     /// Delayed messages of the node.
-    pub delayed: Arc<Delayed>,
+    pub delayed: Arc<DelayedStore>,
     /// The logs of the sessions on disk.
     pub session_logs: SessionLogs,
-    /// Some zone stores its sessions there.
+    /// True if some zone stores its sessions in the session logs on disk.
     pub stores_sessions: bool,
-    /// The Raft log has sessions.
+    /// True if the Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
-    /// There is a Raft log, and all members know its current rules.
+    /// True if a Raft log exists and all members support the current version of its state machine rules.
     pub has_current_log: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
@@ -79,30 +80,30 @@ pub struct Shared {
     pub registrations: Arc<RwLock<crate::registrations::Registrations>>,
     /// The disk thread. Publishers wait if its queue is long.
     pub disk: Disk,
-    /// Shortage of memory on the node.
-    pub memory: Arc<Gauge>,
+    /// The memory use and memory pressure of the node.
+    pub memory: Arc<MemoryGauge>,
     /// Source of time and stamps.
     pub clock: Arc<Clock>,
     /// The control thread.
     pub control: ControlHandle,
-    /// The features that hear the events of the control thread.
-    pub watchers: Watchers,
-    /// Whether other nodes serve in the cluster. Without any, claims and routes need no confirmation.
+    /// The callbacks of the features that receive node events from the control thread.
+    pub watchers: NodeEventWatchers,
+    /// True if any peer is up. Without peers, client id claims and routes need no confirmation.
     pub has_peers: Arc<AtomicBool>,
     /// Whether the node refuses clients because it has joined a cluster and does not have its users and ACL rules yet.
     pub is_closed: Arc<AtomicBool>,
     /// Whether a client in the cluster subscribes to `$SYS` topics about clients.
     pub is_sys_wanted: Arc<AtomicBool>,
-    /// The handshakes of gateways, which no shard sees.
+    /// Counters for the handshakes of gateways, which do not pass through any shard.
     pub gateway_traffic: Mutex<traffic::Traffic>,
     /// Whether the node starts, serves, is drained or stops.
     pub service: RwLock<ServiceState>,
 }
 
-impl Shared {
-    /// Whether the node takes a session of this size that a peer offers.
-    pub(crate) fn takes_offer(&self, bytes: u64) -> bool {
-        // The session and the message that brings it are in memory at the same time.
+impl SharedNodeState {
+    /// Returns whether the node accepts a session of this size that a peer offers.
+    pub(crate) fn accepts_offered_session(&self, bytes: u64) -> bool {
+        // Count the size twice, because the session and its handoff message are in memory at the same time.
         self.memory.has_capacity_for(bytes.saturating_mul(2))
             && self.service.read().is_serving()
             && !self.is_closed.load(Ordering::Acquire)

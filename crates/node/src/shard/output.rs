@@ -3,55 +3,57 @@
 use std::ops::{Index, IndexMut};
 
 use broker::shrink::Shrink;
-use broker::{Cause, Passing};
+use broker::{AllowedPackets, ConnectionEndCause};
 use mqtt::Now;
 use mqtt::packet::kind;
 use mqtt::session::OutputBuffer;
 
 use super::rate_limit::PublishQuota;
 
-/// Packet types that a connection must hold back.
+/// The kinds of received packets whose handling is paused on a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum InputPause {
     #[default]
     None,
-    /// All but these.
-    Except(Passing),
+    /// All packets wait, except the given kinds.
+    Except(AllowedPackets),
     All,
-    /// All but PINGREQ, until the review of a message has ended. The machine cannot end this pause.
+    /// All packets except PINGREQ wait until an external hook has checked a message. The state machine cannot end this
+    /// pause.
     Review,
-    /// Deferred input gets one more look, with [`Passing::MessagesAndPings`].
+    /// The deferred input is examined once more, as if with [`AllowedPackets::MessagesAndPings`].
     Eased,
 }
 
 impl InputPause {
     /// Returns whether the packet that begins with this byte must wait.
     pub(super) fn applies_to(self, next: Option<&u8>) -> bool {
-        let eased = InputPause::Except(Passing::MessagesAndPings);
+        let eased = InputPause::Except(AllowedPackets::MessagesAndPings);
         let InputPause::Except(passing) = (if self == InputPause::Eased { eased } else { self }) else {
             return self == InputPause::All
                 || (self == InputPause::Review && next.is_some_and(|first| first >> 4 != kind::PINGREQ));
         };
         next.is_some_and(|first| match passing {
-            Passing::Subscriptions => first >> 4 != kind::SUBSCRIBE,
-            Passing::MessagesAndPings if first >> 4 == kind::PINGREQ => false,
-            Passing::Messages | Passing::MessagesAndPings => {
+            AllowedPackets::Subscriptions => first >> 4 != kind::SUBSCRIBE,
+            AllowedPackets::MessagesAndPings if first >> 4 == kind::PINGREQ => false,
+            AllowedPackets::Messages | AllowedPackets::MessagesAndPings => {
                 !matches!(first >> 4, kind::PUBLISH | kind::PUBACK | kind::PUBREC | kind::PUBCOMP)
             }
         })
     }
 }
 
-/// The turn whose changes have to be on disk before an output leaves, by its number.
+/// The number of the loop iteration whose session changes must be on disk before an output is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoredAfter(pub u32);
 
 impl StoredAfter {
     pub const NOTHING: StoredAfter = StoredAfter(0);
-    /// More packets of the connection may be handled in this turn.
+    /// The output waits for the current loop iteration, in which more packets of the connection may still be handled.
     pub const THIS_TURN: StoredAfter = StoredAfter(u32::MAX);
 
-    /// Returns whether the connection waits for an earlier turn. It is not read until then.
+    /// Returns whether the connection waits for the changes of an earlier iteration to reach the disk. It is not read until
+    /// then.
     pub fn is_earlier_turn(self) -> bool {
         self != StoredAfter::NOTHING && self != StoredAfter::THIS_TURN
     }
@@ -59,31 +61,31 @@ impl StoredAfter {
 
 /// Output of one connection, and what the shard has decided about the connection.
 #[derive(Default)]
-pub struct Output {
+pub struct ConnectionOutput {
     pub(super) out: OutputBuffer,
     pub(super) dirty: bool,
     /// Set when the shard has ended the connection.
-    pub(super) ended: Option<Cause>,
-    /// Packets that the shard does not take now.
+    pub(super) ended: Option<ConnectionEndCause>,
+    /// The kinds of packets from this connection that the shard does not handle at present.
     pub(super) pause: InputPause,
     /// Nothing is read before this time, because the client sent too fast or memory is short.
     pub(super) paused_until: Now,
-    /// Number of the hold that keeps the output back; 0 if there is none.
+    /// Sequence number of the wait for route propagation that holds back the output; 0 if there is none.
     pub(super) hold: u32,
     pub(super) stored_after: StoredAfter,
     /// Limit on the messages that the client may publish, if there is one.
     pub(super) quota: Option<Box<PublishQuota>>,
 }
 
-impl Output {
-    /// Returns whether the output must not leave yet. The end of the hold marks it as dirty again.
+impl ConnectionOutput {
+    /// Returns whether the output must not be sent yet. When the wait ends, the output is marked as dirty again.
     pub(super) fn is_held(&self) -> bool {
         (self.hold > 0 && self.ended.is_none()) || self.stored_after != StoredAfter::NOTHING
     }
 
-    /// Returns whether a new output would act the same.
+    /// Returns whether this output is equivalent to a new one, so that it can be freed.
     fn is_idle(&self, now: Now) -> bool {
-        let Output {
+        let ConnectionOutput {
             out,
             dirty: false,
             ended: None,
@@ -96,16 +98,16 @@ impl Output {
         else {
             return false;
         };
-        out.is_empty() && out.closing().is_none() && *paused_until <= now
+        out.is_empty() && out.close_cause().is_none() && *paused_until <= now
     }
 }
 
 /// The outputs of a shard, by connection. An output is allocated when it is first changed, and an idle connection has none.
 #[derive(Default)]
 pub struct Outputs {
-    all: Vec<Option<Box<Output>>>,
-    /// Readers see this for a connection without an output.
-    idle: Output,
+    all: Vec<Option<Box<ConnectionOutput>>>,
+    /// The default value that readers get for a connection without an allocated output.
+    idle: ConnectionOutput,
 }
 
 impl Outputs {
@@ -120,7 +122,7 @@ impl Outputs {
 
     #[cold]
     #[inline(never)]
-    fn allocate(&mut self, at: usize) -> &mut Output {
+    fn allocate(&mut self, at: usize) -> &mut ConnectionOutput {
         if self.all.len() <= at {
             self.all.resize_with(at + 1, || None);
         }
@@ -129,17 +131,17 @@ impl Outputs {
 }
 
 impl Index<usize> for Outputs {
-    type Output = Output;
+    type Output = ConnectionOutput;
 
     #[inline]
-    fn index(&self, at: usize) -> &Output {
+    fn index(&self, at: usize) -> &ConnectionOutput {
         self.all.get(at).and_then(Option::as_deref).unwrap_or(&self.idle)
     }
 }
 
 impl IndexMut<usize> for Outputs {
     #[inline]
-    fn index_mut(&mut self, at: usize) -> &mut Output {
+    fn index_mut(&mut self, at: usize) -> &mut ConnectionOutput {
         if self.all.get(at).is_none_or(Option::is_none) {
             return self.allocate(at);
         }
@@ -153,10 +155,10 @@ mod tests {
 
     #[test]
     fn only_outputs_without_any_state_are_freed() {
-        let changes: [fn(&mut Output); 7] = [
-            |output| output.out.packet(|bytes| bytes.push(1)),
+        let changes: [fn(&mut ConnectionOutput); 7] = [
+            |output| output.out.append_packet(|bytes| bytes.push(1)),
             |output| output.dirty = true,
-            |output| output.ended = Some(Cause::Kicked),
+            |output| output.ended = Some(ConnectionEndCause::Kicked),
             |output| output.pause = InputPause::Review,
             |output| output.paused_until = Now(11),
             |output| output.hold = 1,
@@ -165,7 +167,7 @@ mod tests {
         let mut outputs = Outputs::default();
         changes.iter().enumerate().for_each(|(at, change)| change(&mut outputs[at]));
         outputs[7].paused_until = Now(10);
-        outputs[8].ended = Some(Cause::Normal);
+        outputs[8].ended = Some(ConnectionEndCause::Normal);
         outputs.shrink(Now(10), |at| at != 8);
         assert_eq!(outputs.all.len(), 7);
         assert!((0..9).all(|at| outputs[at].is_idle(Now(10)) == (at >= 7)));

@@ -4,18 +4,18 @@ use mqtt::Frame;
 use mqtt::packet::kind;
 use net::fill_buffer::FillBuffer;
 
-/// An incomplete packet, or packets that have to wait. An idle connection has no allocation for it.
+/// An incomplete packet, or packets that have to wait. Nothing is allocated for an idle connection.
 #[derive(Default)]
-pub struct Partial(Option<Box<Kept>>);
+pub struct UnhandledInput(Option<Box<BufferedInput>>);
 
 #[derive(Default)]
-struct Kept {
+struct BufferedInput {
     large: Option<LargePublish>,
-    /// They follow `large`, and are empty until that is complete.
+    /// The bytes that follow `large`. Empty while `large` is incomplete.
     bytes: Vec<u8>,
 }
 
-/// A PUBLISH whose payload arrives in the buffer of its message.
+/// A large PUBLISH whose payload is read directly into the buffer of its message.
 pub struct LargePublish {
     /// The packet up to its payload.
     pub header: Vec<u8>,
@@ -24,16 +24,18 @@ pub struct LargePublish {
     pub head_bytes: usize,
 }
 
-/// Returns the frame of a PUBLISH of which `start` is the beginning. Its length is that of the whole packet.
-pub fn cut_publish(start: &[u8]) -> Option<Frame<'_>> {
+/// Parses the frame of an incomplete PUBLISH from its first bytes, `start`. The frame's length is that of the whole packet.
+pub fn incomplete_publish_frame(start: &[u8]) -> Option<Frame<'_>> {
     let length = mqtt::codec::announced_bytes(start).filter(|_| start[0] >> 4 == kind::PUBLISH)?;
     let fixed_bytes = 2 + start[1..].iter().position(|byte| byte & 0x80 == 0)?;
     Some(Frame { kind: kind::PUBLISH, flags: start[0] & 0x0F, body: &start[fixed_bytes..], length })
 }
 
-impl Partial {
-    pub fn new(large: Option<LargePublish>, bytes: Vec<u8>) -> Partial {
-        Partial((large.is_some() || !bytes.is_empty()).then(|| Box::new(Kept { large, bytes })))
+impl UnhandledInput {
+    pub fn new(large: Option<LargePublish>, bytes: Vec<u8>) -> UnhandledInput {
+        UnhandledInput(
+            (large.is_some() || !bytes.is_empty()).then(|| Box::new(BufferedInput { large, bytes })),
+        )
     }
 
     pub fn is_empty(&self) -> bool {
@@ -44,19 +46,19 @@ impl Partial {
         self.0.as_ref().is_some_and(|kept| kept.large.is_some())
     }
 
-    /// Returns the bytes apart from a large PUBLISH.
+    /// Returns the buffered bytes, excluding a large PUBLISH.
     pub fn bytes(&self) -> &[u8] {
         self.0.as_ref().map_or(&[], |kept| &kept.bytes)
     }
 
-    /// Returns the buffer of a large PUBLISH that lacks bytes.
-    pub fn unfilled(&mut self) -> Option<&mut FillBuffer> {
-        Some(&mut self.0.as_mut()?.large.as_mut()?.message).filter(|message| message.missing() > 0)
+    /// Returns the buffer of a large PUBLISH that is still incomplete.
+    pub fn incomplete_large_buffer(&mut self) -> Option<&mut FillBuffer> {
+        Some(&mut self.0.as_mut()?.large.as_mut()?.message).filter(|message| message.remaining_len() > 0)
     }
 
     /// Appends bytes. The allocation doubles, but beyond `capacity_max` it only grows as needed.
     pub fn extend(&mut self, bytes: &[u8], capacity_max: usize) {
-        let bytes = &bytes[self.unfilled().map_or(0, |message| message.extend(bytes))..];
+        let bytes = &bytes[self.incomplete_large_buffer().map_or(0, |message| message.extend(bytes))..];
         if bytes.is_empty() {
             return;
         }

@@ -29,21 +29,22 @@ impl TokenBucket {
         (self.max, self.per_ms)
     }
 
-    fn fill(&mut self, now: Now) {
+    fn refill(&mut self, now: Now) {
         self.left = (self.left + now.since(self.at) as f64 * self.per_ms).min(self.max);
         self.at = now;
     }
 
-    /// Takes `count` tokens, even if there are fewer. Returns the time at which the bucket is no longer in debt, if it is.
+    /// Takes `count` tokens, even if there are fewer. If the bucket is then in debt, returns the time at which the debt
+    /// ends.
     pub fn take(&mut self, count: u64, now: Now) -> Option<Now> {
-        self.fill(now);
+        self.refill(now);
         self.left -= count as f64;
         (self.left < 0.0).then(|| now.plus((-self.left / self.per_ms).ceil() as u64))
     }
 
     /// Takes one token if there is one.
     pub fn take_one(&mut self, now: Now) -> bool {
-        self.fill(now);
+        self.refill(now);
         let has_one = self.left >= 1.0;
         if has_one {
             self.left -= 1.0;
@@ -55,19 +56,19 @@ impl TokenBucket {
 /// Rate limits of a listener.
 #[derive(Clone, Debug, Default)]
 pub struct RateLimits {
-    /// PUBLISH packets of one connection.
+    /// Rate limit for the PUBLISH packets of one connection.
     pub messages: Option<Rate>,
-    /// Bytes of one connection: the limits of the zone and of the listener.
+    /// Rate limits for the bytes of one connection: one from the zone and one from the listener.
     pub bytes: [Option<Rate>; 2],
-    /// Messages that one connection may publish.
+    /// Quota of messages that one connection may publish.
     pub routing: Option<Rate>,
-    /// Messages that all connections of the zone together may publish.
+    /// Quota of messages that all connections of the zone together may publish.
     pub routing_all: Option<Arc<Mutex<TokenBucket>>>,
 }
 
 impl RateLimits {
     /// Returns true if the limiter of a connection has the rates of these limits.
-    pub fn are_those_of(&self, limiter: Option<&RateLimiter>) -> bool {
+    pub fn matches_limiter(&self, limiter: Option<&RateLimiter>) -> bool {
         let rate = |rate: Rate| TokenBucket::new(rate).rate();
         let bytes = limiter.iter().flat_map(|limiter| &limiter.bytes).map(TokenBucket::rate);
         self.messages.map(rate) == limiter.and_then(|it| it.messages.as_ref()).map(TokenBucket::rate)
@@ -75,7 +76,7 @@ impl RateLimits {
     }
 }
 
-/// Measures the input of one connection.
+/// Applies the rate limits to the input of one connection.
 #[derive(Debug)]
 pub struct RateLimiter {
     messages: Option<TokenBucket>,
@@ -94,14 +95,14 @@ impl RateLimiter {
     }
 
     /// Counts a packet. If it exceeds a limit, returns the time until which nothing more must be read.
-    pub fn count(&mut self, is_message: bool, bytes: usize, now: Now) -> Option<Now> {
+    pub fn count_packet(&mut self, is_message: bool, bytes: usize, now: Now) -> Option<Now> {
         let counted = self.messages.as_mut().filter(|_| is_message).and_then(|m| m.take(1, now));
         let measured = self.bytes.iter_mut().filter_map(|b| b.take(bytes as u64, now)).max();
         counted.max(measured)
     }
 }
 
-/// Measures the messages that one connection publishes.
+/// Applies the publish quotas to the messages of one connection.
 #[derive(Debug)]
 pub struct PublishQuota {
     own: Option<TokenBucket>,
@@ -149,9 +150,9 @@ mod tests {
         let limits =
             RateLimits { messages: rate(1, 1), bytes: [rate(100, 1), None], ..RateLimits::default() };
         let mut limiter = RateLimiter::new(&limits).unwrap();
-        assert_eq!(limiter.count(true, 10, Now(1000)), None);
-        assert_eq!(limiter.count(true, 10, Now(1000)), Some(Now(2000)));
-        assert_eq!(limiter.count(false, 280, Now(1000)), Some(Now(3000)));
+        assert_eq!(limiter.count_packet(true, 10, Now(1000)), None);
+        assert_eq!(limiter.count_packet(true, 10, Now(1000)), Some(Now(2000)));
+        assert_eq!(limiter.count_packet(false, 280, Now(1000)), Some(Now(3000)));
         assert!(
             RateLimiter::new(&RateLimits::default()).is_none()
                 && PublishQuota::new(&RateLimits::default()).is_none()

@@ -1,4 +1,4 @@
-//! The retained messages that a shard has queued for the disk. One wake-up of the disk thread, and one answer, serve a whole turn.
+//! Batches the disk writes of a shard's retained messages: one wake-up of the disk thread and one answer per loop iteration.
 
 use broker::Ticket;
 use mqtt::Now;
@@ -6,25 +6,25 @@ use platform::disk::Disk;
 
 use super::message::{ShardHandle, ShardMessage};
 
-/// Least milliseconds between two wake-ups for messages that need no acknowledgement.
+/// Minimum milliseconds between two wake-ups of the disk thread for messages that need no acknowledgement.
 const WAIT_MS: u64 = 2;
 
-/// The messages since the last wake-up.
+/// The retained messages that were queued since the disk thread was last woken.
 #[derive(Default)]
-pub(super) struct Retaining {
+pub(super) struct RetainedWriteBatch {
     has_messages: bool,
     tickets: Vec<Ticket>,
     woken_at: Now,
 }
 
-impl Retaining {
-    /// Notes a queued message, and the ticket that waits for it.
+impl RetainedWriteBatch {
+    /// Records that a retained message was queued, with the ticket of the acknowledgement that waits for it, if any.
     pub(super) fn add(&mut self, ticket: Option<Ticket>) {
         self.has_messages = true;
         self.tickets.extend(ticket);
     }
 
-    /// Returns when [`Retaining::end_turn`] is due at the latest.
+    /// Returns the latest time at which [`RetainedWriteBatch::end_turn`] must be called.
     pub(super) fn due_at(&self) -> Option<Now> {
         self.has_messages.then(|| self.woken_at.plus(WAIT_MS))
     }

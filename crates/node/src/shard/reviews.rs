@@ -1,57 +1,59 @@
-//! The messages of a shard's clients that wait for a review (ADR 0040).
+//! The messages of a shard's clients that wait for a review, that is, a check by an external hook (ADR 0040).
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker::{Postponed, Revision};
+use broker::{PostponedMessage, ReviewResult};
 
-/// Above so many waiting bytes, wills are published without a review. Connections need no limit: each has one message here.
+/// Maximum bytes of messages under review; above it, wills skip the review. Connections need no limit: each has at most one
+/// message here.
 const BYTES_MAX: usize = 64 << 20;
-/// An estimate for the memory of a review beside its message.
+/// Estimated memory in bytes for one pending review, in addition to its message.
 const REVIEW_BYTES: usize = 4 << 10;
 
-/// Starts a review without blocking. It must call its argument within a time limit, on any thread.
-pub type Review = Box<dyn FnOnce(Box<dyn FnOnce(Revision) + Send>)>;
+/// Starts the external check of a message without blocking. It must call the given callback within a time limit, on any
+/// thread.
+pub type Review = Box<dyn FnOnce(Box<dyn FnOnce(ReviewResult) + Send>)>;
 
 #[derive(Default)]
-pub(super) struct Reviews {
-    /// By client id, in order: a will must not overtake, or fall behind, other messages of its client.
-    open: BTreeMap<Box<[u8]>, VecDeque<Entry>>,
+pub(super) struct PendingReviews {
+    /// Pending reviews by client id, in order: a will must keep its position relative to the other messages of its client.
+    open: BTreeMap<Box<[u8]>, VecDeque<PendingReview>>,
     started: u64,
     bytes: usize,
-    /// The connections that wait for a review, or for the ACL before it.
+    /// The connections that wait for the review of a message, or for the ACL check that precedes it.
     pub conns: BTreeMap<u32, WaitingConn>,
 }
 
-struct Entry {
+struct PendingReview {
     number: u64,
-    postponed: Postponed,
-    revision: Option<Revision>,
+    postponed: PostponedMessage,
+    revision: Option<ReviewResult>,
 }
 
-/// Events that are put off until the review of a connection has ended.
+/// Events of a connection that are postponed until the review of its message has ended.
 #[derive(Default)]
 pub(super) struct WaitingConn {
-    /// The stream has ended behind the message.
+    /// True if the connection was closed after the message under review was received.
     pub is_lost: bool,
-    /// Pending connections with the same client id, and the numbers of their waits.
+    /// New connections with the same client id that wait for this review, each with the id of its wait.
     pub successors: Vec<(u32, u64)>,
 }
 
-/// Identifies an open review.
+/// Identifies a pending review of a message.
 pub struct ReviewId(Box<[u8]>, u64);
 
-impl Reviews {
-    /// `None`: there is no room.
-    pub fn open(&mut self, postponed: Postponed) -> Option<ReviewId> {
+impl PendingReviews {
+    /// Registers a message that waits for a review. Returns `None` if the memory limit is reached.
+    pub fn start_review(&mut self, postponed: PostponedMessage) -> Option<ReviewId> {
         match postponed.conn() {
             Some(conn) => drop(self.conns.insert(conn.0, WaitingConn::default())),
             None if self.bytes > BYTES_MAX => return None,
             None => {}
         }
         self.started += 1;
-        self.bytes += bytes(&postponed);
+        self.bytes += review_memory_bytes(&postponed);
         let id = ReviewId(postponed.message.view().publisher.into(), self.started);
-        self.open.entry(id.0.clone()).or_default().push_back(Entry {
+        self.open.entry(id.0.clone()).or_default().push_back(PendingReview {
             number: id.1,
             postponed,
             revision: None,
@@ -59,42 +61,42 @@ impl Reviews {
         Some(id)
     }
 
-    /// Returns the messages that can go on now.
-    pub fn close(
+    /// Records the result of a review. Returns the messages of that client that can now be published, in order.
+    pub fn finish_review(
         &mut self,
         ReviewId(client, number): ReviewId,
-        revision: Revision,
-    ) -> Vec<(Postponed, Revision)> {
+        revision: ReviewResult,
+    ) -> Vec<(PostponedMessage, ReviewResult)> {
         let Some(queue) = self.open.get_mut(&client) else { return Vec::new() };
         if let Some(entry) = queue.iter_mut().find(|entry| entry.number == number) {
             entry.revision = Some(revision);
         }
         let ready = queue.iter().take_while(|entry| entry.revision.is_some()).count();
-        let ready: Vec<_> = queue.drain(..ready).map(Entry::result).collect();
+        let ready: Vec<_> = queue.drain(..ready).map(PendingReview::into_result).collect();
         if queue.is_empty() {
             self.open.remove(&client);
         }
-        self.bytes -= ready.iter().map(|(postponed, _)| bytes(postponed)).sum::<usize>();
+        self.bytes -= ready.iter().map(|(postponed, _)| review_memory_bytes(postponed)).sum::<usize>();
         ready
     }
 
     /// Gives up all reviews, as if they had timed out.
-    pub fn close_all(&mut self) -> Vec<(Postponed, Revision)> {
+    pub fn abandon_all(&mut self) -> Vec<(PostponedMessage, ReviewResult)> {
         self.bytes = 0;
-        std::mem::take(&mut self.open).into_values().flatten().map(Entry::result).collect()
+        std::mem::take(&mut self.open).into_values().flatten().map(PendingReview::into_result).collect()
     }
 
-    pub fn clients(&self) -> usize {
+    pub fn client_count(&self) -> usize {
         self.open.len()
     }
 }
 
-impl Entry {
-    fn result(self) -> (Postponed, Revision) {
-        (self.postponed, self.revision.unwrap_or(Revision::Keep))
+impl PendingReview {
+    fn into_result(self) -> (PostponedMessage, ReviewResult) {
+        (self.postponed, self.revision.unwrap_or(ReviewResult::Keep))
     }
 }
 
-fn bytes(postponed: &Postponed) -> usize {
+fn review_memory_bytes(postponed: &PostponedMessage) -> usize {
     REVIEW_BYTES + postponed.message.as_bytes().len()
 }

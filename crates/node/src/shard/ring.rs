@@ -1,9 +1,9 @@
 //! Reads from, or writes to, many sockets in one system call, by io_uring (ADR 0022).
 //!
-//! No operation waits, so the kernel has finished with sockets and buffers when the call returns. epoll still tells which sockets
-//! are ready. An operation that fails counts as one of 0 bytes: the caller repeats it by a plain system call. The kernel reports
-//! the error of a socket only once, so that call may find only that the connection has ended. No more is needed: as in EMQ X 4.4, a
-//! reset and a close of a connected client are both `tcp_closed`.
+//! No operation waits, so the kernel has finished with sockets and buffers when the call returns. epoll still tells which
+//! sockets are ready. A failed operation counts as 0 bytes, and the caller repeats it with a plain system call. The kernel
+//! reports a socket error only once, so that call may only find that the connection has ended. That is enough: as in EMQ X
+//! 4.4, a reset and a close of a connected client are both `tcp_closed`.
 #![allow(unsafe_code, reason = "the kernel gets pointers; each block says how long they are good")]
 
 use std::io;
@@ -12,15 +12,15 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use io_uring::types::Fd;
 use io_uring::{IoUring, opcode, squeue};
 
-/// Most operations of one call.
+/// Maximum number of operations in one io_uring system call.
 pub const BATCH_MAX: usize = 32;
-/// Fewer operations are cheaper one by one.
+/// Minimum size of an io_uring batch. Fewer operations are cheaper as single system calls.
 pub const BATCH_MIN: usize = 3;
 
-/// The bytes of each operation of a batch, in their order.
-pub type Counts = [usize; BATCH_MAX];
+/// The number of bytes that each operation of a batch has transferred, in order.
+pub type BatchByteCounts = [usize; BATCH_MAX];
 
-/// The ring of one thread; `None` where the system allows none.
+/// The io_uring instance of one thread; `None` if the system does not allow io_uring.
 #[derive(Default)]
 pub struct Ring(Option<IoUring>);
 
@@ -40,7 +40,10 @@ impl Ring {
     }
 
     /// Reads from each socket into its buffer.
-    pub fn receive<'a>(&mut self, reads: impl Iterator<Item = (BorrowedFd<'a>, &'a mut [u8])>) -> Counts {
+    pub fn receive<'a>(
+        &mut self,
+        reads: impl Iterator<Item = (BorrowedFd<'a>, &'a mut [u8])>,
+    ) -> BatchByteCounts {
         let operations = reads.map(|(socket, buffer)| {
             let read = opcode::Recv::new(Fd(socket.as_raw_fd()), buffer.as_mut_ptr(), buffer.len() as u32);
             read.flags(libc::MSG_DONTWAIT).build()
@@ -49,8 +52,8 @@ impl Ring {
         unsafe { self.run(operations) }
     }
 
-    /// Writes as much as each socket takes.
-    pub fn send<'a>(&mut self, writes: impl Iterator<Item = (BorrowedFd<'a>, &'a [u8])>) -> Counts {
+    /// Writes as many bytes to each socket as it accepts without blocking.
+    pub fn send<'a>(&mut self, writes: impl Iterator<Item = (BorrowedFd<'a>, &'a [u8])>) -> BatchByteCounts {
         let operations = writes.map(|(socket, bytes)| {
             let write = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), bytes.len() as u32);
             write.flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build()
@@ -62,13 +65,13 @@ impl Ring {
     /// Runs the first [`BATCH_MAX`] operations.
     ///
     /// # Safety
-    /// They do not wait, and their sockets and buffers are good until this function returns.
-    unsafe fn run(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> Counts {
+    /// The operations must not wait, and their sockets and buffers must stay valid until this function returns.
+    unsafe fn run(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchByteCounts {
         let mut counts = [0; BATCH_MAX];
         let Some(ring) = &mut self.0 else { return counts };
         let mut queue = ring.submission();
         for (number, operation) in (0..).zip(operations.take(BATCH_MAX)) {
-            // SAFETY: each operation is complete below, or the ring is closed before it has begun.
+            // SAFETY: each operation completes in the loop below, or the ring is closed before the operation has begun.
             unsafe { queue.push(&operation.user_data(number)) }.expect("the ring is empty between batches");
         }
         let mut open = queue.len();

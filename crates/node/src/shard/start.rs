@@ -6,27 +6,27 @@ use std::thread::JoinHandle;
 
 use platform::inbox;
 
-use super::Shared;
+use super::SharedNodeState;
 use super::message::{ShardHandle, ShardMessage};
 use super::worker::{self, Worker};
-use crate::replica::Host;
+use crate::replica::ReplicaHost;
 
 /// A shard whose thread has not been started. Its siblings need its handle first.
-pub struct Unstarted {
+pub struct UnstartedShard {
     poll: mio::Poll,
     pub(super) inbox: inbox::Inbox<ShardMessage>,
     handle: ShardHandle,
 }
 
-/// Prepares a shard.
-pub fn prepare() -> io::Result<Unstarted> {
+/// Creates the poll and the inbox of a shard, without starting its thread.
+pub fn prepare_shard() -> io::Result<UnstartedShard> {
     let poll = mio::Poll::new()?;
     let waker = mio::Waker::new(poll.registry(), worker::WAKE)?;
     let (sender, inbox) = inbox::inbox(Box::new(waker));
-    Ok(Unstarted { poll, inbox, handle: ShardHandle { sender } })
+    Ok(UnstartedShard { poll, inbox, handle: ShardHandle { sender } })
 }
 
-impl Unstarted {
+impl UnstartedShard {
     /// Returns the handle for other threads.
     pub fn handle(&self) -> ShardHandle {
         self.handle.clone()
@@ -37,9 +37,9 @@ impl Unstarted {
         self,
         number: usize,
         config: broker::ShardConfig,
-        shared: Arc<Shared>,
+        shared: Arc<SharedNodeState>,
         siblings: Vec<ShardHandle>,
-        host: Option<Box<Host>>,
+        host: Option<Box<ReplicaHost>>,
     ) -> io::Result<JoinHandle<()>> {
         std::thread::Builder::new().name(format!("shard-{number}")).spawn(move || {
             let _whole = platform::abort_on_panic::AbortOnPanic;

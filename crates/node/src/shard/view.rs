@@ -5,16 +5,16 @@ use std::sync::Arc;
 use broker::linked::FilterPage;
 use broker::replicated::Replica;
 use broker::stats::Gauges;
-use broker::{ClientFacts, Shard, SubscriptionInfo};
+use broker::{ClientListFields, Shard, SubscriptionInfo};
 use mqtt::Now;
 
-/// Clients that are examined for an index at a time. This takes less than a millisecond.
+/// Number of clients that one step of building a client index examines. A step takes less than a millisecond.
 const INDEX_STEP: u32 = 4_096;
 
 /// A client id with the number of its subscriptions.
 type IndexEntry = (Arc<str>, usize);
 
-/// Read access on the thread of a shard. Its clients wait meanwhile, so a query must be quick.
+/// Read access to a shard, on its own thread. The shard serves no clients meanwhile, so a query must be quick.
 #[derive(Clone, Copy)]
 pub struct ShardView<'a> {
     pub shard: &'a Shard,
@@ -33,12 +33,12 @@ impl ShardView<'_> {
         gauges
     }
 
-    /// Changes whenever a [`ShardView::filter_page`] does.
+    /// Returns a version that changes whenever the result of [`ShardView::filter_page`] changes.
     pub fn filters_version(self) -> (u64, Option<[u64; 3]>) {
         (self.shard.filters_version(), self.replica.map(Replica::filters_version))
     }
 
-    /// The pages count from 0.
+    /// Returns one page of the subscribed filters. Pages are numbered from 0.
     pub fn filter_page(self, number: usize) -> FilterPage {
         let mut page = self.shard.filter_page(number);
         if let Some(replicated) = self.replica.map(|replica| replica.filter_page(number)) {
@@ -48,7 +48,8 @@ impl ShardView<'_> {
         page
     }
 
-    /// True on some shard if the client has a session in the cluster.
+    /// Returns whether this shard knows a session of the client. Some shard does if the session exists anywhere in the
+    /// cluster.
     pub fn knows_session(self, client: &str) -> bool {
         self.shard.knows_session(client) || self.replica.is_some_and(|replica| replica.knows_session(client))
     }
@@ -57,29 +58,32 @@ impl ShardView<'_> {
         self.shard.index_entry(client).or_else(|| self.replica?.index_entry(client))
     }
 
-    /// Some of the clients that a condition selects. `from` is 0, then the number that the last call has returned.
-    pub fn index(
+    /// Returns the next batch of clients that `matches` selects. `from` is 0 at first, then the cursor returned by the last
+    /// call.
+    pub fn scan_clients(
         self,
         from: u32,
-        mut matches: impl FnMut(&ClientFacts<'_>) -> bool,
+        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
     ) -> (Vec<IndexEntry>, Option<u32>) {
-        let (mut found, next) = self.shard.index(from, INDEX_STEP, &mut matches);
-        let (absent, further) =
-            self.replica.map(|replica| replica.index(from, INDEX_STEP, &mut matches)).unwrap_or_default();
+        let (mut found, next) = self.shard.scan_clients(from, INDEX_STEP, &mut matches);
+        let (absent, further) = self
+            .replica
+            .map(|replica| replica.scan_clients(from, INDEX_STEP, &mut matches))
+            .unwrap_or_default();
         found.extend(absent);
         (found, next.or(further))
     }
 
-    /// Shows some of the clients to a function, in the steps of [`ShardView::index`].
-    pub fn visit(self, from: u32, mut visit: impl FnMut(&ClientFacts<'_>)) -> Option<u32> {
-        let select_none = |client: &ClientFacts<'_>| {
+    /// Calls `visit` for the next batch of clients, with the same cursor as [`ShardView::scan_clients`].
+    pub fn visit_clients(self, from: u32, mut visit: impl FnMut(&ClientListFields<'_>)) -> Option<u32> {
+        let select_none = |client: &ClientListFields<'_>| {
             visit(client);
             false
         };
-        self.index(from, select_none).1
+        self.scan_clients(from, select_none).1
     }
 
-    /// The subscriptions of those clients that are here.
+    /// Returns the subscriptions of the listed clients that are on this shard.
     pub fn subscriptions(self, ids: &[Arc<str>]) -> Vec<SubscriptionInfo> {
         let of = |id: &Arc<str>| {
             self.shard.client_subscriptions(id).or_else(|| self.replica?.client_subscriptions(id))
@@ -87,7 +91,8 @@ impl ShardView<'_> {
         ids.iter().filter_map(of).flatten().collect()
     }
 
-    /// Client ids of up to `limit` members of a shared group in each kind of session, and whether they are connected.
+    /// Returns up to `limit` local and up to `limit` replicated members of a shared group, each with whether it is
+    /// connected.
     pub fn group_members(self, group: &str, limit: usize) -> Vec<(String, bool)> {
         let absent = self.replica.into_iter().flat_map(|replica| replica.group_members(group, limit));
         self.shard.group_members(group, limit).into_iter().chain(absent).collect()

@@ -1,5 +1,5 @@
-//! The timer that ends a long wait of a shard (ADR 0052). With a timeout, the kernel starts and cancels a timer for each poll.
-//! This one runs on while messages wake the shard.
+//! The timer that ends a long wait of a shard (ADR 0052). With a poll timeout, the kernel would start and cancel a timer for
+//! each poll. This timer instead keeps running while messages wake the shard.
 #![allow(unsafe_code, reason = "the standard library has no timerfd")]
 
 use std::io;
@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 
-/// A shorter wait is a timeout of the poll, as few polls would share the timer.
+/// Minimum wait for which the timer is used. Shorter waits use the poll's timeout, because few polls would share the timer.
 const WAIT_MIN: Duration = Duration::from_millis(10);
 
-/// A timer that wakes a poll. It is never cancelled, so it may cause a turn without work.
+/// A timer that wakes a poll. It is never cancelled, so it may cause a loop iteration without work.
 pub struct WakeTimer {
     timer: OwnedFd,
-    /// Before this time the timer runs, and has not expired.
+    /// The time at which the timer expires. If this is in the past, the timer is not running.
     runs_until: Instant,
 }
 
@@ -32,7 +32,8 @@ impl WakeTimer {
         Ok(WakeTimer { timer, runs_until: Instant::now() })
     }
 
-    /// Returns true if the timer ends the next poll within `wait`. Otherwise the poll needs a timeout.
+    /// Arms the timer if needed. Returns true if it ends the next poll within `wait`; otherwise the poll needs its own
+    /// timeout.
     pub fn wakes_within(&mut self, wait: Duration) -> bool {
         if wait < WAIT_MIN {
             return false;

@@ -1,8 +1,9 @@
 //! The loop of a shard thread: wait, read, decide, write.
 //!
-//! # The way of a new connection
+//! # The steps of a new connection
 //!
-//! Each step may have to wait for more bytes of the client. [`Step`] is the one that is awaited, with its own deadline.
+//! Each step may have to wait for more bytes from the client. [`PendingStep`] is the current step, which has its own
+//! deadline.
 //!
 //! 1. Accept, within the limits of the listener: `accept.rs`.
 //! 2. PROXY header, if a load balancer sends one: [`Worker::read_proxy_header`].
@@ -46,7 +47,7 @@ use std::time::Duration;
 use auth::{Ban, Kind};
 use broker::routes::Destination;
 use broker::slots::{Slots, page_slots};
-use broker::{Cause, ConnId, Effects as _, Input, Pressure, Shard, ShardConfig};
+use broker::{ConnId, ConnectionEndCause, Effects as _, PacketInput, Pressure, Shard, ShardConfig};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
 use mqtt::session::OutputBuffer;
@@ -56,46 +57,46 @@ use net::socket::Socket;
 use platform::inbox::{Inbox, Sender};
 use slab::Slab;
 
-use super::Shared;
-use super::authentication::Authenticated;
-use super::bulk::Bulk;
-use super::coalescing::Coalescing;
-use super::conn::{Conn, FlushOutcome, Phase};
+use super::SharedNodeState;
+use super::authentication::EnhancedAuthState;
+use super::bulk::BulkScheduler;
+use super::coalescing::WakeupCoalescer;
+use super::conn::{Conn, ConnectionPhase, FlushOutcome};
 use super::disconnects::{self, BadPacket};
 use super::effects::ShardEffects;
-use super::flapping::{Flapping, FlappingPolicy};
+use super::flapping::{FlappingDetector, FlappingPolicy};
 use super::frame_batch::FrameBatch;
-use super::handshakes::{self, Handshake};
+use super::handshakes::{self, PendingHandshake};
 use super::lanes::{Lanes, ReceivedFrames};
-use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
+use super::message::{PeerChange, ShardHandle, ShardMessage, ShardNotification, TransferredConnection};
 use super::output::{InputPause, StoredAfter};
-use super::partial::Partial;
-use super::pending::{Login, PendingConnection, Step};
+use super::partial::UnhandledInput;
+use super::pending::{Login, PendingConnection, PendingStep};
 use super::rate_limit::{PublishQuota, RateLimiter};
-use super::renewal::Renewal;
+use super::renewal::SettingsRollout;
 use super::ring::Ring;
 use super::wake_timer::WakeTimer;
 use crate::listener::Listener;
-use crate::replica::Host;
-use acl::AskedClient;
+use crate::replica::ReplicaHost;
+use acl::BackendAclClient;
 use pending_conns::PendingConns;
-use replicating::{Lending, REPLICA_ROUTES, needs_replica};
-use storing::Storing;
+use replicating::{REPLICA_ROUTES, ReplicaLending, needs_replica};
+use storing::SessionWriteWaits;
 
 pub(super) const WAKE: Token = Token(usize::MAX);
 const LISTENERS: usize = 1 << 48;
 const LANES: usize = 1 << 49;
 /// Maximum bytes read from one connection in one turn.
 const READ_BYTES: usize = 64 << 10;
-/// Most bytes in one read of messages that are too small to be read in place.
+/// Maximum bytes in one bulk read, for messages that are too small to be read directly into their own buffer.
 const BULK_READ_BYTES: usize = 96 << 10;
-/// The longest start of a packet that is copied into the read buffer.
+/// Maximum length of an incomplete packet that is copied to the front of the read buffer.
 const PREFIX_BYTES_MAX: usize = mqtt::message::IN_PLACE_BYTES_MIN;
 /// Time after which publishers or peers that wait for a sibling shard are tried again.
 const RETRY: Duration = Duration::from_millis(5);
 /// Maximum time for a login check, including the wait for a free thread. The time limit of a back end is added to it.
 const CHECK_LIMIT_MS: u64 = 15_000;
-/// Maximum time for a closing connection to take its last output.
+/// Maximum time for a closing connection to receive its last output.
 const LINGER_MS: u64 = 2_000;
 /// Interval between two checks for connections that have exceeded a time limit.
 const SWEEP_MS: u64 = 250;
@@ -110,43 +111,43 @@ pub struct Worker {
     listeners: Slab<OpenListener>,
     shard: Shard,
     effects: ShardEffects,
-    shared: Arc<Shared>,
+    shared: Arc<SharedNodeState>,
     read_buffer: Vec<u8>,
-    /// Buffer for the frames of peers. Empty between turns.
+    /// Buffer for the frames from peers. It is empty between loop iterations.
     received_frames: ReceivedFrames,
     pending_conns: PendingConns,
-    coalescing: Coalescing,
+    coalescing: WakeupCoalescer,
     ring: Ring,
-    /// The thread for TLS handshakes. It starts with the first one.
-    handshakes: Option<Sender<Handshake>>,
+    /// The inbox of the TLS handshake thread, which starts with the first handshake.
+    handshakes: Option<Sender<PendingHandshake>>,
     /// Connections that may have input.
     read_queue: Vec<u32>,
-    bulk: Bulk,
-    /// Connections that are not read for a while, with the time at which they go on. A heap, as there may be many.
+    bulk: BulkScheduler,
+    /// Connections whose reading is paused, with the time at which it resumes. This is a heap, because there may be many.
     read_pauses: BinaryHeap<Reverse<(Now, u32)>>,
     last_sweep: Now,
-    /// Some connection may have a deadline, as its client has not logged in or it is closing. Each sweep finds out anew, because
-    /// a look at all connections costs more than a turn.
+    /// True if some connection may have a deadline, because its client has not logged in or it is closing. Only the periodic
+    /// sweep recomputes this, because scanning all connections costs more than a loop iteration.
     has_deadlines: bool,
-    /// Connections that take no more output, and since when.
+    /// Connections whose socket send buffer is full, with the time since when.
     write_blocked: BTreeMap<u32, Now>,
-    flapping: Flapping,
-    /// Number of requests so far that took time, about authentication and authorization.
+    flapping: FlappingDetector,
+    /// Counter of slow authentication and authorization requests, used to give each an id.
     login_checks: u64,
-    /// The sources of authentication and authorization. They change by a command, together with those of the machine.
+    /// The sources of authentication and authorization. A command replaces them here and in the state machine together.
     sources: Arc<auth::Sources>,
     stale_wills: acl::StaleWills,
-    /// Clients whose permissions back ends know, and clients with certificates.
-    asked_clients: HashMap<u32, AskedClient>,
+    /// Profiles of the clients whose ACL is checked by back ends, and of clients with certificates.
+    asked_clients: HashMap<u32, BackendAclClient>,
     /// Clients that have logged in by AUTH packets.
-    authenticated: HashMap<u32, Authenticated>,
-    blocked: std::collections::BTreeMap<u32, recording::Blocked>,
-    storing: Storing,
-    renewal: Renewal,
-    /// On shard 0: the replica of the sessions, unless it is lent to its thread.
-    host: Option<Box<Host>>,
-    lending: Lending,
-    receipts: Vec<receipts::OpenReceipt>,
+    authenticated: HashMap<u32, EnhancedAuthState>,
+    blocked: std::collections::BTreeMap<u32, recording::BufferWaitState>,
+    storing: SessionWriteWaits,
+    renewal: SettingsRollout,
+    /// On shard 0: the session replica, except while it runs on its own thread.
+    host: Option<Box<ReplicaHost>>,
+    lending: ReplicaLending,
+    receipts: Vec<receipts::PendingReceipt>,
     stopping: bool,
 }
 
@@ -154,7 +155,7 @@ pub struct Worker {
 struct OpenListener {
     listener: Arc<Listener>,
     socket: ListenSocket,
-    /// Clients wait in the backlog, because of a rate limit or because the process has no descriptor left.
+    /// True while clients wait in the socket backlog, because of a rate limit or because no file descriptor is left.
     paused: bool,
 }
 
@@ -164,12 +165,12 @@ impl Worker {
         poll: Poll,
         inbox: Inbox<ShardMessage>,
         config: ShardConfig,
-        shared: Arc<Shared>,
+        shared: Arc<SharedNodeState>,
         siblings: Vec<ShardHandle>,
-        host: Option<Box<Host>>,
+        host: Option<Box<ReplicaHost>>,
     ) -> Worker {
         let lanes = Lanes::new(LANES);
-        let storing = Storing::new(shared.stores_sessions);
+        let storing = SessionWriteWaits::new(shared.stores_sessions);
         let effects = ShardEffects::new(shared.clone(), siblings, Destination::shard(number as u16), lanes);
         let shard = Shard::new(config);
         let ring = shared.tries_io_uring.then(Ring::open).transpose().unwrap_or_else(|error| {
@@ -192,16 +193,16 @@ impl Worker {
             read_buffer: vec![0; PREFIX_BYTES_MAX + BULK_READ_BYTES],
             received_frames: ReceivedFrames::default(),
             pending_conns: PendingConns::default(),
-            coalescing: Coalescing::default(),
+            coalescing: WakeupCoalescer::default(),
             ring,
             handshakes: None,
             read_queue: Vec::new(),
-            bulk: Bulk::default(),
+            bulk: BulkScheduler::default(),
             read_pauses: BinaryHeap::new(),
             last_sweep: Now(0),
             has_deadlines: false,
             write_blocked: BTreeMap::new(),
-            flapping: Flapping::default(),
+            flapping: FlappingDetector::default(),
             login_checks: 0,
             asked_clients: HashMap::new(),
             authenticated: HashMap::new(),
@@ -209,7 +210,7 @@ impl Worker {
             storing,
             renewal: Default::default(),
             host,
-            lending: Lending::default(),
+            lending: ReplicaLending::default(),
             receipts: Vec::new(),
             stopping: false,
         }
@@ -218,7 +219,7 @@ impl Worker {
     pub(super) fn run(mut self) {
         let mut events = Events::with_capacity(1024);
         let mut has_more = false;
-        // Without the timer each poll has a timeout.
+        // If the timer cannot be created, each poll uses a timeout instead.
         let mut timer = WakeTimer::open(self.poll.registry(), WAKE).ok();
         while !self.stopping {
             let wait =
@@ -231,7 +232,7 @@ impl Worker {
                 return;
             }
             let now = self.shared.clock.now();
-            has_more = self.turn(&events, now);
+            has_more = self.run_turn(&events, now);
             if let Some(interval) = self.coalescing.end_turn(self.shard.window_stalls(), now)
                 && self.shared.coalesces_wakeups.load(Ordering::Relaxed)
                 && !has_more
@@ -255,11 +256,12 @@ impl Worker {
         let sends = self.effects.send_due_at().map(|at| at.0);
         let resumes = self.read_pauses.peek().map(|Reverse((until, _))| until.0);
         let replica = self.host.as_ref().and_then(|host| host.wake_at);
-        // `flatten` over an array of these takes 1,300 instructions a turn if LLVM vectorises it.
+        // Avoid `flatten` over an array of these deadlines: if LLVM vectorises it, it takes 1,300 instructions per
+        // iteration.
         let earlier = |a: u64, b: Option<u64>| b.map_or(a, |b| a.min(b));
         let own = earlier(earlier(earlier(u64::MAX, sweep), sends), resumes);
         let at = Some(earlier(earlier(earlier(own, machine), replica), lanes)).filter(|at| *at < u64::MAX)?;
-        // The clock counts whole milliseconds, so one more makes sure that the time has come.
+        // The clock counts whole milliseconds, so add one to make sure that the deadline has passed at the wake-up.
         Some(Duration::from_millis(at.saturating_sub(now.0) + u64::from(at > now.0)))
     }
 
@@ -270,8 +272,8 @@ impl Worker {
             || self.listeners.iter().any(|(_, l)| l.paused)
     }
 
-    /// Runs one turn: all input first, then all output. Returns whether there is more to do at once.
-    fn turn(&mut self, events: &Events, now: Now) -> bool {
+    /// Runs one loop iteration: all input first, then all output. Returns whether there is more to do immediately.
+    fn run_turn(&mut self, events: &Events, now: Now) -> bool {
         self.effects.epoch = platform::Clock::epoch();
         self.effects.latency.begin_turn(self.shard.stats().messages_sent);
         self.bulk.begin_turn(self.work_done());
@@ -281,7 +283,7 @@ impl Worker {
         self.resume_reads(now);
         self.effects.check_siblings();
         let mut more = self.read_lanes(now);
-        if self.effects.may_read() {
+        if self.effects.accepts_client_messages() {
             more |= self.read_queued(now);
             if !self.bulk.inputs.is_empty() {
                 self.read_bulk(now);
@@ -289,7 +291,7 @@ impl Worker {
         }
         self.serve_pending_conns(now);
         if self.effects.lanes.has_orphans() {
-            self.regroup_orphans();
+            self.redirect_group_messages();
         }
         if self.shard.wake_at().is_some_and(|at| at <= now) {
             self.shard.expire(now, &mut self.effects);
@@ -302,10 +304,12 @@ impl Worker {
         }
         self.replicate(now);
         self.store_sessions(now);
-        self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
+        self.effects.notes.extend(
+            self.effects.lanes.take_completed_flushes().into_iter().map(ShardNotification::LanesFlushed),
+        );
         self.flush(now);
         if !self.bulk.links.is_empty() {
-            self.resume_paced(now);
+            self.resume_paced_publishers(now);
         }
         self.write_session_log();
         self.effects.latency.end_turn(self.shard.stats().messages_sent);
@@ -316,7 +320,7 @@ impl Worker {
             || !self.bulk.outputs.is_empty()
             || !self.effects.unstored.is_empty()
             || self.has_pending_conns()
-            || (self.has_input() && self.effects.may_read())
+            || (self.has_input() && self.effects.accepts_client_messages())
     }
 
     fn has_input(&self) -> bool {
@@ -325,7 +329,10 @@ impl Worker {
 
     fn work_done(&self) -> u64 {
         let stats = self.shard.stats();
-        Bulk::work(stats.messages_received + stats.messages_sent, self.effects.traffic.bytes_received)
+        BulkScheduler::work_units(
+            stats.messages_received + stats.messages_sent,
+            self.effects.traffic.bytes_received,
+        )
     }
 
     fn receive_messages(&mut self, now: Now) {
@@ -334,58 +341,58 @@ impl Worker {
         self.inbox.suppress_wakes();
         let earlier = self.effects.dirty.len();
         for message in messages.drain(..) {
-            self.receive(message, now);
+            self.handle_shard_message(message, now);
         }
         self.defer_connacks(earlier, now);
         self.messages = messages;
     }
 
-    fn receive(&mut self, message: ShardMessage, now: Now) {
+    fn handle_shard_message(&mut self, message: ShardMessage, now: Now) {
         if let Some(waiting) = self.lending.waiting.as_mut().filter(|_| needs_replica(&message)) {
             return waiting.push(message);
         }
         match message {
-            ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
+            ShardMessage::Adopt(adopted) => self.adopt_connection(*adopted, now),
             ShardMessage::Move(conn, login) => {
-                let at = self.insert(*conn, now);
+                let at = self.insert_connection(*conn, now);
                 self.queue_login(at, login);
             }
-            ShardMessage::PipeReady(at) => self.pipe_ready(at),
+            ShardMessage::PipeReady(at) => self.handle_pipe_ready(at),
             ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
             ShardMessage::Forwards { from, mut frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
                 self.handle_frames(from, &mut frames);
-                self.effects.latency.sibling_sent(read_at, self.shard.stats().messages_sent - before);
+                self.effects.latency.record_sibling_batch(read_at, self.shard.stats().messages_sent - before);
                 self.effects.recycle_batch(frames);
             }
             ShardMessage::LaneOut { peer, made } => {
                 let now = self.cluster_now(now);
-                if !self.effects.lanes.connected_out(peer, *made, self.poll.registry(), now) {
+                if !self.effects.lanes.attach_outgoing(peer, *made, self.poll.registry(), now) {
                     self.report_lost_lanes(vec![peer]);
                 }
             }
             ShardMessage::LaneIn(lane) => {
                 let (peer, mut frames) = (lane.peer, FrameBatch::default());
                 let at = self.cluster_now(now);
-                self.effects.lanes.connected_in(*lane, self.poll.registry(), at, &mut frames);
+                self.effects.lanes.attach_incoming(*lane, self.poll.registry(), at, &mut frames);
                 self.handle_frames(peer, &mut frames);
             }
-            ShardMessage::AskAlive { peer } => self.effects.lanes.ask_alive(peer),
+            ShardMessage::AskAlive { peer } => self.effects.lanes.probe_liveness(peer),
             ShardMessage::AwaitFlush(query) => self.effects.lanes.await_flush(query),
-            ShardMessage::Peer(change) => self.peer_change(change, now),
+            ShardMessage::Peer(change) => self.apply_peer_change(change, now),
             ShardMessage::Handoff { from, bytes } => {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
-            ShardMessage::Replica(message) => self.tell_replica(message, now),
+            ShardMessage::Replica(message) => self.send_to_replica(message, now),
             ShardMessage::ReplicaTurnEnded => self.take_replica_back(now),
             ShardMessage::Notices(notices) => self.receive_notices(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
-                self.replica_mut().map_or((), |replica| replica.routes_in())
+                self.replica_mut().map_or((), |replica| replica.on_routes_visible())
             }
             ShardMessage::RoutesIn(ticket) => {
                 self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);
                 if !self.effects.release_output(ticket) {
-                    self.shard.routes_in(ticket, now, &mut self.effects);
+                    self.shard.on_routes_synced(ticket, now, &mut self.effects);
                 }
             }
             ShardMessage::Exclusive { ticket, granted } => {
@@ -395,60 +402,63 @@ impl Worker {
                 self.shard.exclusive_ended(ticket, &filter, &mut self.effects);
             }
             ShardMessage::Release(ticket, reason) => {
-                self.shard.release(ticket, reason, now, &mut self.effects);
+                self.shard.release_hold(ticket, reason, now, &mut self.effects);
                 self.end_stored_turns();
                 self.release_receipts(ticket, reason);
             }
             ShardMessage::Retained(tickets) => {
                 for ticket in tickets {
-                    self.shard.release(ticket, Reason::Success, now, &mut self.effects);
+                    self.shard.release_hold(ticket, Reason::Success, now, &mut self.effects);
                 }
                 self.confirm_receipts();
             }
             ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
-            ShardMessage::ChangesStored(changes) => self.changes_stored(changes),
+            ShardMessage::ChangesStored(changes) => self.record_changes_stored(changes),
             ShardMessage::LoginChecked { connection, check, answer } => {
-                self.login_checked(connection, check, Some(answer))
+                self.resume_checked_login(connection, check, Some(answer))
             }
-            ShardMessage::AclAnswered(answered) => self.acl_answered(*answered, now),
-            ShardMessage::Command(command) => self.execute(command, now),
+            ShardMessage::AclAnswered(answered) => self.handle_acl_answers(*answered, now),
+            ShardMessage::Command(command) => self.execute_command(command, now),
             ShardMessage::Observers(task) => self.run_observer_task(task),
-            ShardMessage::Client(command) => self.execute_on_clients(command, now),
+            ShardMessage::Client(command) => self.execute_client_command(command, now),
             ShardMessage::Query(query) => query(self.view(now)),
             ShardMessage::Stop => self.stopping = true,
         }
     }
 
-    fn peer_change(&mut self, change: PeerChange, now: Now) {
+    fn apply_peer_change(&mut self, change: PeerChange, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
         match change {
-            PeerChange::Claim { peer, client, stamp } => shard.peer_claim(peer, &client, stamp, now, fx),
-            PeerChange::Release { peer, client } => shard.peer_release(peer, &client, now),
+            PeerChange::Claim { peer, client, stamp } => {
+                shard.handle_peer_claim(peer, &client, stamp, now, fx)
+            }
+            PeerChange::Release { peer, client } => shard.handle_peer_release(peer, &client, now),
             PeerChange::Masked(peer, absence) => {
-                fx.lanes.peer_down(peer, absence);
-                shard.peer_masked(peer, absence, now, fx);
+                fx.lanes.handle_peer_down(peer, absence);
+                shard.handle_peer_down(peer, absence, now, fx);
             }
             PeerChange::Interrupted(peer) => shard.peer_interrupted(peer, fx),
             PeerChange::Unmasked(peer, incarnation) => {
-                fx.lanes.peer_up(peer, incarnation);
-                shard.peer_unmasked(peer, now, fx);
+                fx.lanes.handle_peer_up(peer, incarnation);
+                shard.handle_peer_back(peer, now, fx);
             }
-            PeerChange::Named(peer, name) => fx.lanes.name_peer(peer, name),
+            PeerChange::Named(peer, name) => fx.lanes.set_peer_name(peer, name),
             PeerChange::Forgotten(peer) => {
-                shard.peer_forgotten(peer, now, fx);
+                shard.handle_peer_left(peer, now, fx);
                 fx.lanes.remove_peer(peer);
             }
         }
     }
 
-    /// Handles the frames of another destination. The machine forwards those of a peer to the sibling shards that want them.
+    /// Handles frames from another shard or node. The state machine forwards a peer's frames to the sibling shards that want
+    /// them.
     fn handle_frames(&mut self, from: Destination, frames: &mut FrameBatch) {
         let (frame_bytes, sent) = (frames.bytes(), self.shard.stats().messages_sent);
         frames.drain(|bytes, shared| match shared {
-            None => self.shard.forwarded(from, bytes, &mut self.effects),
-            Some(message) => self.shard.forwarded_shared(from, bytes, &message, &mut self.effects),
+            None => self.shard.receive_forwarded(from, bytes, &mut self.effects),
+            Some(message) => self.shard.receive_forwarded_by_ref(from, bytes, &message, &mut self.effects),
         });
-        self.bulk.has_frames(frame_bytes, self.shard.stats().messages_sent - sent);
+        self.bulk.record_forwarded_frames(frame_bytes, self.shard.stats().messages_sent - sent);
     }
 
     fn handle_events(&mut self, events: &Events) {
@@ -456,48 +466,48 @@ impl Worker {
             match event.token().0 {
                 token if token == WAKE.0 => {}
                 token if token >= LANES => {
-                    self.effects.lanes.ready(token, event.is_readable(), event.is_writable());
+                    self.effects.lanes.mark_ready(token, event.is_readable(), event.is_writable());
                     if event.is_read_closed() || event.is_error() {
-                        self.effects.lanes.note_end(token);
+                        self.effects.lanes.mark_closed_by_peer(token);
                     }
                 }
                 token if token >= LISTENERS => self.pending_conns.add_listener(token - LISTENERS),
                 token => {
                     if event.is_writable() {
-                        self.note_writable(token as u32);
+                        self.mark_writable(token as u32);
                     }
                     if event.is_readable() || event.is_read_closed() || event.is_error() {
-                        self.note_readable(token as u32, event.is_read_closed());
+                        self.mark_readable(token as u32, event.is_read_closed());
                     }
                 }
             }
         }
     }
 
-    /// The connection may have moved or ended since its pipe has signalled.
-    fn pipe_ready(&mut self, at: u32) {
+    /// Handles a readiness signal of an in-memory pipe. Its connection may have moved or ended since the signal.
+    fn handle_pipe_ready(&mut self, at: u32) {
         if let Some(Conn { stream: net::stream::Stream::Pipe(pipe), .. }) = self.conns.get(at as usize) {
             let has_ended = pipe.rearm();
-            self.note_writable(at);
-            self.note_readable(at, has_ended);
+            self.mark_writable(at);
+            self.mark_readable(at, has_ended);
         }
     }
 
     #[inline(always)]
-    fn note_writable(&mut self, at: u32) {
+    fn mark_writable(&mut self, at: u32) {
         if let Some(conn) = self.conns.get_mut(at as usize)
             && conn.write_blocked
         {
             conn.write_blocked = false;
             self.write_blocked.remove(&at);
-            self.effects.writable_again(at);
+            self.effects.resume_writing(at);
         }
     }
 
     #[inline(always)]
-    fn note_readable(&mut self, at: u32, has_ended: bool) {
+    fn mark_readable(&mut self, at: u32, has_ended: bool) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        // The end may come together with the last bytes. No later event repeats it.
+        // Remember the close: its event may come together with the last bytes, and is not repeated.
         conn.read_closed |= has_ended;
         if !conn.in_read_queue {
             conn.in_read_queue = true;
@@ -509,33 +519,33 @@ impl Worker {
         let (mut lost, mut alive) = (Vec::new(), Vec::new());
         let at = self.cluster_now(now);
         let mut received = std::mem::take(&mut self.received_frames);
-        // Frames of peers may have to be forwarded to a sibling.
+        // Do not read frames while a sibling shard is behind, because they may have to be forwarded to it.
         let with_frames = !self.effects.siblings_are_behind;
         let more = self.effects.lanes.read(with_frames, at, &mut received, &mut lost, &mut alive);
-        self.effects.notes.extend(alive.into_iter().map(|peer| Note::Alive { peer }));
+        self.effects.notes.extend(alive.into_iter().map(|peer| ShardNotification::Alive { peer }));
         received.drain(|peer, frames| self.handle_frames(peer, frames));
         self.received_frames = received;
         self.report_lost_lanes(lost);
         more
     }
 
-    /// Gives messages whose group members were picked on a lost peer to other members.
+    /// Redirects messages for shared group members on a lost peer to other members of their groups.
     #[cold]
-    fn regroup_orphans(&mut self) {
+    fn redirect_group_messages(&mut self) {
         for (peer, frame) in self.effects.lanes.take_orphans() {
             self.shard.frame_unacknowledged(peer, &frame, &mut self.effects);
         }
     }
 
     /// Returns whether a message of this topic may have to go into a lane that is full.
-    fn meets_full_lane(&mut self, topic: &str) -> bool {
+    fn would_use_full_lane(&mut self, topic: &str) -> bool {
         let (shard, fx) = (&mut self.shard, &self.effects);
         !fx.lanes.have_capacity()
             && shard.destinations_of(topic, fx).iter().any(|destination| fx.lanes.is_full_to(*destination))
     }
 
     fn report_lost_lanes(&mut self, lost: Vec<Destination>) {
-        self.effects.notes.extend(lost.into_iter().map(|peer| Note::LaneLost { peer }));
+        self.effects.notes.extend(lost.into_iter().map(|peer| ShardNotification::LaneLost { peer }));
     }
 
     fn cluster_now(&self, now: Now) -> cluster::Now {
@@ -543,8 +553,8 @@ impl Worker {
     }
 
     /// Drops a connection whose client has closed it, or that is broken.
-    fn connection_lost(&mut self, at: u32, now: Now) {
-        if !self.puts_off_loss(at) {
+    fn handle_connection_lost(&mut self, at: u32, now: Now) {
+        if !self.defer_connection_loss(at) {
             self.drop_connection(at, "tcp_closed", now);
         }
     }
@@ -553,13 +563,13 @@ impl Worker {
     fn drop_connection(&mut self, at: u32, cause: &'static str, now: Now) {
         let Some(conn) = self.conns.get(at as usize) else { return };
         if conn.is_open() {
-            self.shard.closed(ConnId(at), now, &mut self.effects);
+            self.shard.on_connection_closed(ConnId(at), now, &mut self.effects);
         }
-        self.remove(at, cause);
+        self.remove_connection(at, cause);
     }
 
-    /// Removes a connection that the machine does not know, or not any more.
-    fn remove(&mut self, at: u32, cause: &'static str) {
+    /// Removes a connection that the state machine does not know, or no longer knows.
+    fn remove_connection(&mut self, at: u32, cause: &'static str) {
         if let Some(mut conn) = self.conns.try_remove(at as usize) {
             self.write_blocked.remove(&at);
             self.asked_clients.remove(&at);
@@ -568,14 +578,14 @@ impl Worker {
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {
-                disconnects::ended_before_login(pending.peer, &conn.listener.id, cause);
+                disconnects::log_closed_before_login(pending.peer, &conn.listener.id, cause);
             }
-            let cause = output.ended.map_or(cause, |ended| ended.word());
+            let cause = output.ended.map_or(cause, |ended| ended.name());
             output.out = OutputBuffer::default();
             if self.effects.observers.watch_output {
                 self.report_closed(at, conn.pending().map(|pending| pending.peer), cause);
             }
-            conn.listener.release(cause);
+            conn.listener.release_connection(cause);
         }
     }
 
@@ -583,9 +593,9 @@ impl Worker {
     fn sweep(&mut self, now: Now) {
         self.last_sweep = now;
         if std::mem::take(&mut self.has_deadlines) {
-            self.end_overdue(now);
+            self.end_overdue_connections(now);
         }
-        self.end_unstored(now);
+        self.close_overdue_disk_waits(now);
         let conns = &self.conns;
         let overdue = self.write_blocked.iter().filter(|(at, since)| {
             let limit = conns.get(**at as usize).and_then(|conn| conn.listener.send_timeout);
@@ -601,47 +611,47 @@ impl Worker {
     }
 
     /// Ends connections that have not logged in, or not closed, before their deadline.
-    fn end_overdue(&mut self, now: Now) {
+    fn end_overdue_connections(&mut self, now: Now) {
         let overdue: Vec<(u32, &'static str)> = self
             .conns
             .iter()
             .filter_map(|(at, conn)| match &conn.phase {
-                Phase::Pending(pending) if now >= pending.deadline => {
+                ConnectionPhase::Pending(pending) if now >= pending.deadline => {
                     Some((at as u32, pending.step.timeout_cause()))
                 }
-                Phase::Closing { deadline, .. } if now >= *deadline => Some((at as u32, "closed")),
+                ConnectionPhase::Closing { deadline, .. } if now >= *deadline => Some((at as u32, "closed")),
                 _ => None,
             })
             .collect();
         for (at, cause) in overdue {
-            self.time_out(at, cause);
+            self.remove_timed_out(at, cause);
         }
         self.has_deadlines = self.conns.iter().any(|(_, conn)| !conn.is_open());
     }
 
-    fn time_out(&mut self, at: u32, cause: &'static str) {
-        self.effects.traffic.tls_failures += u64::from(cause == Step::Tls.timeout_cause());
-        self.remove(at, cause);
+    fn remove_timed_out(&mut self, at: u32, cause: &'static str) {
+        self.effects.traffic.tls_failures += u64::from(cause == PendingStep::Tls.timeout_cause());
+        self.remove_connection(at, cause);
     }
 
     /// Returns whether messages of the node itself may be published now. They wait while a sibling is too far behind,
     /// or memory is short.
-    fn has_capacity(&self) -> bool {
-        self.effects.may_read()
+    fn can_publish_own_messages(&self) -> bool {
+        self.effects.accepts_client_messages()
             && self.shard.log_has_capacity()
             && self.shared.memory.pressure() < Pressure::Refuse
     }
 
-    /// Number of ending connections, to clients and peers, with output that the kernel has not taken yet.
-    fn unflushed(&self) -> usize {
+    /// Returns the number of closing client connections and peer lanes whose output is not flushed yet.
+    fn unflushed_count(&self) -> usize {
         let ending = self.conns.iter().filter(|(at, conn)| {
             let output = &self.effects.outs[*at];
             (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
         });
         let is_regrouping = self.effects.lanes.has_orphans() || self.shard.is_regrouping(&self.effects);
         ending.count()
-            + self.effects.reviews.clients()
-            + self.effects.lanes.unacknowledged()
+            + self.effects.reviews.client_count()
+            + self.effects.lanes.unacknowledged_lane_count()
             + usize::from(is_regrouping)
     }
 }

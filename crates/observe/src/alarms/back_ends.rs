@@ -1,4 +1,4 @@
-//! An alarm for each system of the user's that does not answer authentication and ACL requests.
+//! An alarm for each external back end that does not answer authentication and ACL requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,30 +9,30 @@ use serde_json::{Value, json};
 
 use node::control::message::ControlHandle;
 
-/// Interval at which the back ends are looked at.
+/// Interval at which the back ends are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Activates and deactivates the alarms for as long as it is polled.
+/// Activates and deactivates the alarms about back ends, until the future is dropped.
 pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
     let mut active = BTreeSet::new();
     loop {
         let before = std::mem::take(&mut active);
-        let outages = access_control.back_ends().into_iter().filter_map(outage);
+        let outages = access_control.back_end_metrics().into_iter().filter_map(outage_alarm);
         for (name, details, message) in
-            outages.chain(access_control.unanswered_acls().into_iter().map(unanswered))
+            outages.chain(access_control.unanswered_acls().into_iter().map(unanswered_acl_alarm))
         {
-            control.activate(&name, details, message);
+            control.activate_alarm(&name, details, message);
             active.insert(name);
         }
-        before.difference(&active).for_each(|name| control.deactivate(name));
+        before.difference(&active).for_each(|name| control.deactivate_alarm(name));
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
-/// Name, details and message.
+/// The name, the details and the message of an alarm.
 type Alarm = (String, Value, String);
 
-fn outage(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Alarm> {
+fn outage_alarm(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Alarm> {
     let error = down?;
     let message = format!(
         "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. \
@@ -41,7 +41,7 @@ fn outage(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Alarm> {
     Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
 }
 
-fn unanswered(UnansweredAcl { back_end, line, error }: UnansweredAcl) -> Alarm {
+fn unanswered_acl_alarm(UnansweredAcl { back_end, line, error }: UnansweredAcl) -> Alarm {
     let (key, origin) = (line.key, line.origin.to_string());
     let message = format!(
         "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {back_end} is \

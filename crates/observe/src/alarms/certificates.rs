@@ -1,4 +1,4 @@
-//! Alarms about certificates that end soon: those of listeners and HTTP ports, and the one for connections between nodes.
+//! Alarms about certificates that expire soon: those of listeners and HTTP ports, and the one for connections between nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use platform::Clock;
 use serde_json::json;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Days before the end of a certificate at which its alarm is activated, and activated again.
+/// Days before a certificate expires at which its alarm is activated, or activated again.
 const WARN_DAYS: [u64; 3] = [30, 7, 0];
 const DAY_MS: u64 = 86_400_000;
 
-/// Activates and deactivates the alarms for as long as it is polled.
+/// Activates and deactivates the alarms about certificates, until the future is dropped.
 pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>) {
     // The number of warnings that are due for each certificate.
     let mut known: BTreeMap<String, usize> = BTreeMap::new();
@@ -29,9 +29,13 @@ pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>
                 continue;
             }
             let name = format!("certificate_expires/{user}");
-            control.deactivate(&name);
+            control.deactivate_alarm(&name);
             if due > 0 {
-                control.activate(&name, json!({ "expires_at": end / 1000 }), message(&user, end, due));
+                control.activate_alarm(
+                    &name,
+                    json!({ "expires_at": end / 1000 }),
+                    expiry_message(&user, end, due),
+                );
             }
         }
         tokio::time::sleep(CHECK_EVERY).await;
@@ -42,7 +46,7 @@ fn warnings_due(end: u64, now: u64) -> usize {
     WARN_DAYS.iter().filter(|days| end <= now + *days * DAY_MS).count()
 }
 
-fn message(user: &str, end: u64, due: usize) -> String {
+fn expiry_message(user: &str, end: u64, due: usize) -> String {
     let verb = if due == WARN_DAYS.len() { "has expired" } else { "expires" };
     let end = platform::format::local_time(end);
     if user == "cluster" {

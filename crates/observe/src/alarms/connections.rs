@@ -15,12 +15,13 @@ use node::shard::message::{ClientCommand, CongestedClient, ShardCommand, ShardHa
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Alarms of congested clients, by name: when the congestion was seen last, and the time without it that ends the alarm.
-type Congested = BTreeMap<String, (Instant, Duration)>;
+/// The alarms of congested clients, by name: when the congestion was last seen, and how long it must be absent to end the
+/// alarm.
+type CongestionAlarms = BTreeMap<String, (Instant, Duration)>;
 
-/// Activates and deactivates the alarms for as long as it is polled.
+/// Activates and deactivates the alarms about connections, until the future is dropped.
 pub async fn watch(node: &Node) {
-    let (mut congested, mut full) = (Congested::new(), BTreeSet::new());
+    let (mut congested, mut full) = (CongestionAlarms::new(), BTreeSet::new());
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         check_listeners(&mut full, &node.listeners, &node.control);
@@ -35,41 +36,48 @@ pub async fn watch(node: &Node) {
     }
 }
 
-/// `full` has the listeners with an alarm. It ends when a hundredth of the connections is free, so that it does not flap with each client.
+/// `full` has the listeners with an alarm. An alarm ends only when 1 % of the connections are free, so that it does not
+/// flap.
 fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
-    for removed in full.extract_if(.., |id| listeners.each().all(|(listener, _)| listener.id != *id)) {
-        control.deactivate(&format!("listener_full/{removed}"));
+    for removed in
+        full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id))
+    {
+        control.deactivate_alarm(&format!("listener_full/{removed}"));
     }
-    for (listener, is_open) in listeners.each() {
-        let (id, current, max) = (&listener.id, listener.current(), listener.connections_max);
+    for (listener, is_open) in listeners.all_with_status() {
+        let (id, current, max) = (&listener.id, listener.open_connection_count(), listener.connections_max);
         if is_open && current >= max {
             full.insert(id.clone());
             let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
-            control.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+            control.activate_alarm(
+                &format!("listener_full/{id}"),
+                json!({ "max_connections": max }),
+                message,
+            );
         } else if (!is_open || current < max - max / 100) && full.remove(id) {
-            control.deactivate(&format!("listener_full/{id}"));
+            control.deactivate_alarm(&format!("listener_full/{id}"));
         }
     }
 }
 
-async fn check_clients(congested: &mut Congested, shards: &[ShardHandle], control: &ControlHandle) {
+async fn check_clients(congested: &mut CongestionAlarms, shards: &[ShardHandle], control: &ControlHandle) {
     for shard in shards {
         for client in shard.ask(ClientCommand::Congested).await.unwrap_or_default() {
-            let name = activate(&client, control);
+            let name = raise_congestion_alarm(&client, control);
             congested.insert(name, (Instant::now(), client.sustained));
         }
     }
     congested.retain(|name, (seen, sustained)| {
         let lasts = seen.elapsed() < *sustained;
         if !lasts {
-            control.deactivate(name);
+            control.deactivate_alarm(name);
         }
         lasts
     });
 }
 
-/// Activates the alarm of a client, and returns its name.
-fn activate(congested: &CongestedClient, control: &ControlHandle) -> String {
+/// Activates the congestion alarm of a client, and returns the name of the alarm.
+fn raise_congestion_alarm(congested: &CongestedClient, control: &ControlHandle) -> String {
     let CongestedClient { client, bytes, .. } = congested;
     let username = client.username.as_deref().unwrap_or("unknown_user");
     let details = json!({
@@ -86,6 +94,6 @@ fn activate(congested: &CongestedClient, control: &ControlHandle) -> String {
     });
     let name = format!("conn_congestion/{}/{username}", client.client_id);
     let message = format!("connection congested: {details}");
-    control.activate(&name, details, message);
+    control.activate_alarm(&name, details, message);
     name
 }

@@ -1,4 +1,4 @@
-//! Alarms about the disk: it refuses records, it hangs, it has lost some, or the record store was damaged.
+//! Alarms about the disk: writes fail, the disk hangs, a sync has failed, or the record store was damaged.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,21 +13,22 @@ use platform::disk::Disk;
 
 /// Interval at which the disk thread and the store are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Checks in a row at which the disk thread has not answered, until the disk counts as stuck.
+/// The disk counts as stuck after this many checks in a row without an answer from the disk thread.
 const STUCK_CHECKS: u32 = 3;
-/// Checks in a row without a failed write that end its alarm. A full disk takes a small record now and then.
+/// The write alarm ends after this many checks in a row without a failed write. A full disk accepts a small record now and
+/// then.
 const WRITTEN_CHECKS: u32 = 3;
-/// With fewer free bytes a failed sync says nothing about the device.
+/// With fewer free bytes than this, a failed sync counts as a full disk and not as a faulty device.
 const FULL_BYTES: u64 = 16 << 20;
 
-/// Activates and deactivates the alarms for as long as it is polled.
+/// Activates and deactivates the alarms about the disk, until the future is dropped.
 pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: ControlHandle) {
     let (unanswered, mut written) = (Arc::default(), 0);
     loop {
         check_progress(&disk, &unanswered, &control);
         for damage in store.take_damage() {
             let details = json!({ "files": damage.files, "backup": damage.backup });
-            control.activate("store_damaged", details, describe(&damage));
+            control.activate_alarm("store_damaged", details, describe_damage(&damage));
         }
         let mut write_error = disk.write_error();
         let is_full =
@@ -43,7 +44,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
                  loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
                  cleared: emqx_ctl alarms deactivate disk_sync_failed"
             );
-            control.activate("disk_sync_failed", json!({ "error": error }), message);
+            control.activate_alarm("disk_sync_failed", json!({ "error": error }), message);
         }
         match write_error {
             Some(error) => {
@@ -51,16 +52,17 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
                     "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                      acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)"
                 );
-                control.activate("disk_write_failed", json!({ "error": error }), message);
+                control.activate_alarm("disk_write_failed", json!({ "error": error }), message);
             }
-            None if written == WRITTEN_CHECKS => control.deactivate("disk_write_failed"),
+            None if written == WRITTEN_CHECKS => control.deactivate_alarm("disk_write_failed"),
             None => {}
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
-/// A disk that hangs reports no error, so an empty job tests whether its thread gets on. At most one such job waits.
+/// A disk that hangs reports no error, so an empty job tests whether the disk thread makes progress. At most one such job is
+/// queued.
 fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, control: &ControlHandle) {
     let checks = unanswered.fetch_add(1, Ordering::Relaxed);
     if checks == 0 {
@@ -68,18 +70,18 @@ fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, control: &ControlHan
         disk.when_written(Box::new(move || unanswered.store(0, Ordering::Relaxed)));
     }
     if checks < STUCK_CHECKS || disk.write_error().is_some() {
-        return control.deactivate("disk_stuck");
+        return control.deactivate_alarm("disk_stuck");
     }
     let message = "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                    acknowledgement until it does. Look for its errors (dmesg)";
-    control.activate("disk_stuck", json!({}), message.into());
+    control.activate_alarm("disk_stuck", json!({}), message.into());
 }
 
 /// Describes the cause, the possible loss, and where the damaged files are.
-fn describe(damage: &Damage) -> String {
+fn describe_damage(damage: &Damage) -> String {
     let files: Vec<_> = damage.files.iter().map(|file| file.display().to_string()).collect();
     let files = files.join(", ");
-    let kinds = kinds(damage.spaces.as_deref());
+    let kinds = record_kind_names(damage.spaces.as_deref());
     let peers = "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has";
     let found = if kinds.is_empty() {
         format!("The record store was damaged ({files}) and is mended. No record is missing")
@@ -100,8 +102,8 @@ fn describe(damage: &Damage) -> String {
     }
 }
 
-/// Names the kinds of records in these spaces, or in all spaces (`None`).
-fn kinds(spaces: Option<&[String]>) -> String {
+/// Names the kinds of records in these key spaces of the store, or in all spaces (`None`).
+fn record_kind_names(spaces: Option<&[String]>) -> String {
     let kinds = [
         ("registrations", "LwM2M registrations"),
         ("retained", "retained messages"),
@@ -126,10 +128,10 @@ mod tests {
             only_last_write,
             backup: Some("/data/backup/1-store".into()),
         };
-        let text = describe(&damage(Some(&["retained"]), false));
+        let text = describe_damage(&damage(Some(&["retained"]), false));
         assert!(text.contains("Some retained messages may be missing") && text.contains("0.jnl"), "{text}");
         assert!(text.ends_with("The damaged parts are in /data/backup/1-store"), "{text}");
-        let text = describe(&damage(None, true));
+        let text = describe_damage(&damage(None, true));
         assert!(
             text.contains(
                 "delayed messages, messages and subscriptions of sessions, users, bans and rights of its"
@@ -137,7 +139,7 @@ mod tests {
             "{text}"
         );
         for nothing in [&[][..], &["rest"]] {
-            let text = describe(&damage(Some(nothing), false));
+            let text = describe_damage(&damage(Some(nothing), false));
             assert!(text.contains("No record is missing"), "{text}");
         }
     }

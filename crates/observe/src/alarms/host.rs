@@ -7,16 +7,17 @@ use config::HostAlarms;
 use serde_json::json;
 
 use node::control::message::ControlHandle;
-use platform::cgroup::Groups;
+use platform::cgroup::CgroupChain;
 use platform::host::{self, ProcessorTime};
 
 /// Interval at which the free space of the disk is checked.
 const DISK_CHECK_EVERY: Duration = Duration::from_secs(10);
-/// The alarm begins when less than one in so many bytes of the disk is available, but at most [`DISK_RESERVE_MAX`].
+/// The alarm begins when the free space falls below the disk's size divided by this, or below [`DISK_RESERVE_MAX`] if that
+/// is less.
 const DISK_SHARE: u64 = 10;
 const DISK_RESERVE_MAX: u64 = 5 << 30;
 
-/// Activates and deactivates the alarms for as long as it is polled.
+/// Activates and deactivates the alarms about the host, until the future is dropped.
 pub async fn watch(settings: HostAlarms, data_dir: PathBuf, control: ControlHandle) {
     tokio::join!(
         watch_processors(settings, &control),
@@ -35,9 +36,9 @@ async fn watch_processors(settings: HostAlarms, control: &ControlHandle) {
         let usage = host::processor_percent(&mut last);
         if usage >= high {
             let details = json!({ "usage": usage, "high_watermark": high, "low_watermark": low });
-            control.activate(NAME, details, format!("{usage}% cpu usage"));
+            control.activate_alarm(NAME, details, format!("{usage}% cpu usage"));
         } else if usage <= low {
-            control.deactivate(NAME);
+            control.deactivate_alarm(NAME);
         }
     }
 }
@@ -45,19 +46,20 @@ async fn watch_processors(settings: HostAlarms, control: &ControlHandle) {
 async fn watch_memory(settings: HostAlarms, control: &ControlHandle) {
     const NAME: &str = "high_system_memory_usage";
     let high = f64::from(settings.sysmem_high_watermark);
-    let groups = Groups::of_this_process();
+    let groups = CgroupChain::of_this_process();
     loop {
         tokio::time::sleep(settings.mem_check_interval).await;
         let (total, used) = host::memory_in_use();
         // A container with a limit cannot use the rest of the host's memory.
-        let of_group = groups.tightest(total).and_then(|(group, limit)| Some((limit, group.used()?)));
+        let of_group =
+            groups.lowest_limit(total).and_then(|(group, limit)| Some((limit, group.used_bytes()?)));
         let (total, used) = of_group.unwrap_or((total, used));
         let usage = used as f64 * 100.0 / total.max(1) as f64;
         if usage > high {
             let message = format!("System memory usage is higher than {high:?}%");
-            control.activate(NAME, json!({ "usage": usage, "high_watermark": high }), message);
+            control.activate_alarm(NAME, json!({ "usage": usage, "high_watermark": high }), message);
         } else {
-            control.deactivate(NAME);
+            control.deactivate_alarm(NAME);
         }
     }
 }
@@ -71,13 +73,13 @@ async fn watch_disk(data_dir: PathBuf, control: &ControlHandle) {
         if let Ok(Ok((available, total))) = space {
             let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
             if available < reserve {
-                control.activate(
+                control.activate_alarm(
                     NAME,
                     json!({ "available": available, "total": total }),
                     disk_message(&data_dir, available, total),
                 );
             } else if available > reserve + reserve / 4 {
-                control.deactivate(NAME);
+                control.deactivate_alarm(NAME);
             }
         }
         tokio::time::sleep(DISK_CHECK_EVERY).await;

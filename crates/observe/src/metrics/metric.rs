@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// A metric with its present values.
+/// A metric with its current values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Metric {
-    /// The name with dots, `messages.received`.
+    /// The name with dots, such as `messages.received`.
     pub name: Cow<'static, str>,
     pub kind: Kind,
-    /// One or more full sentences.
+    /// The help text, in one or more full sentences.
     pub help: Cow<'static, str>,
     pub values: Values,
 }
@@ -19,11 +19,11 @@ pub struct Metric {
 pub enum Kind {
     /// A number that only grows: also in `GET /metrics` of the REST API and in `$SYS/brokers/NODE/metrics/`.
     Counter,
-    /// A number that also falls: also in `GET /stats` of the REST API and in `$SYS/brokers/NODE/stats/`.
+    /// A number that can rise and fall: also in `GET /stats` of the REST API and in `$SYS/brokers/NODE/stats/`.
     Stat,
-    /// A number that also falls, for Prometheus only.
+    /// A number that can rise and fall, for Prometheus only.
     Gauge,
-    /// For Prometheus only.
+    /// A histogram, for Prometheus only.
     Histogram,
 }
 
@@ -31,11 +31,11 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Values {
     One(f64),
-    /// A value for each word of an enum, and the name of the label that has the word.
+    /// The name of a label, and a value for each of the label's fixed texts.
     Labelled(&'static str, Vec<(&'static str, f64)>),
     /// Values for things that users name, such as rules.
     Series(Vec<(Labels, Values)>),
-    /// Number of observations up to each bound and above the last one, and the sum of all.
+    /// The number of observations in each bucket, including one above the last bound, and the sum of all observations.
     Histogram {
         bounds: &'static [f64],
         counts: Vec<u64>,
@@ -59,7 +59,7 @@ impl Metric {
     /// The name for Prometheus, `emqx_messages_received`.
     pub fn prometheus_name(&self) -> String {
         match &*self.name {
-            // 4.4 calls only this one by a shorter name.
+            // EMQ X 4.4 uses a shorter name for this metric only.
             "packets.connect.received" => "emqx_packets_connect".into(),
             name => format!("emqx_{}", name.replace('.', "_")),
         }
@@ -93,7 +93,7 @@ impl Values {
         }
     }
 
-    /// Each of the `labels` ends with a comma.
+    /// Writes the values in the text format of Prometheus. Each label in `labels` ends with a comma.
     fn write_to(&self, name: &str, labels: &str, out: &mut String) {
         let braced = labels.strip_suffix(',').map(|labels| format!("{{{labels}}}")).unwrap_or_default();
         match self {
@@ -126,8 +126,8 @@ impl Values {
     }
 }
 
-/// The text format of Prometheus. As in 4.4 an empty line ends it.
-pub fn exposition(metrics: &[Metric]) -> String {
+/// Formats metrics in the text format of Prometheus. As in EMQ X 4.4, the text ends with an empty line.
+pub fn prometheus_text(metrics: &[Metric]) -> String {
     let mut out = String::with_capacity(metrics.len() * 160);
     metrics.iter().for_each(|metric| metric.write_to(&mut out));
     out.push('\n');

@@ -7,7 +7,7 @@ use auth::BackEndMetrics;
 use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
-use node::alarms::problems::{ROWS, Row};
+use node::alarms::problems::{ProblemKind, ROWS};
 use node::control::message::ClusterMetrics;
 use node::shard::lanes::LaneMetrics;
 use node::shard::traffic::Traffic;
@@ -26,7 +26,7 @@ pub struct Snapshot {
     pub(super) cluster: ClusterMetrics,
     pub(super) lanes: LaneMetrics,
     pub(super) replica: Option<ReplicaStatus>,
-    pub(super) problems: Vec<&'static Row>,
+    pub(super) problems: Vec<&'static ProblemKind>,
     pub drops: BTreeMap<DropReason, u64>,
     pub latency: Histogram,
     pub(super) disk_syncs: Histogram,
@@ -37,13 +37,13 @@ pub struct Snapshot {
     pub(super) delayed: u64,
     /// Bytes used by the node, and their limit; 0 without a limit.
     pub memory: (u64, u64),
-    /// Share of the processors of the host that was in use since the last look, in percent.
+    /// The CPU usage of the host since the previous snapshot, in percent.
     pub(super) processor_percent: f64,
     /// Threads of the host that run or wait for a processor.
     pub(super) runnable: u64,
     /// Bytes of messages that wait for a thread of the node.
     pub(super) inbox_bytes: u64,
-    /// Memory of the host in bytes: all, and the part in use.
+    /// Memory of the host in bytes: the total, and the part in use.
     pub(super) host_memory: (u64, u64),
 }
 
@@ -53,8 +53,9 @@ impl Snapshot {
         self.cluster.routes + self.gauges.replicated_routes
     }
 
-    /// Messages that the replicated sessions have refused, or dropped while this node led.
-    pub fn dropped_by_log(&self) -> u64 {
+    /// The number of messages that the replicated sessions have refused, or have dropped while this node was the Raft
+    /// leader.
+    pub fn dropped_by_raft_log(&self) -> u64 {
         self.stats.durable_refused + self.replica.as_ref().map_or(0, |replica| replica.dropped)
     }
 
@@ -75,7 +76,7 @@ impl Snapshot {
         let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
         all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
         let count =
-            |reason: DropReason| (reason.word(), self.drops.get(&reason).copied().unwrap_or(0) as f64);
+            |reason: DropReason| (reason.short_name(), self.drops.get(&reason).copied().unwrap_or(0) as f64);
         let help = "Messages that were dropped or refused although a subscriber may want them.";
         let values = Values::Labelled("reason", DropReason::with_alarm().map(count).collect());
         all.push(Metric::new("messages.undelivered", Kind::Counter, help, values));
@@ -296,10 +297,10 @@ impl Snapshot {
         }
     }
 
-    /// Metrics of the systems that are asked who may connect and what clients may do.
+    /// Adds the metrics of the authentication and ACL back ends.
     fn add_back_ends(&self, all: &mut Vec<Metric>) {
-        type Number = fn(&BackEndMetrics) -> f64;
-        let rows: [(&str, Kind, &str, Number); 5] = [
+        type BackEndValueFn = fn(&BackEndMetrics) -> f64;
+        let rows: [(&str, Kind, &str, BackEndValueFn); 5] = [
             ("back_end.questions", Kind::Counter, "Authentication and ACL requests.", |of| {
                 of.requests as f64
             }),
@@ -327,7 +328,7 @@ impl Snapshot {
         let help = "Entries of the tables that all nodes replicate, deleted ones included for a while.";
         all.push(Metric::new("table.entries", Kind::Gauge, help, by_table(|digest| digest.count)));
         let help = "A number that is the same on all nodes if their tables are the same.";
-        // A number for Prometheus has 53 bits.
+        // A Prometheus value is a float with 53 bits of precision, so the digest is shortened to fit.
         all.push(Metric::new("table.digest", Kind::Gauge, help, by_table(|digest| digest.sum >> 11)));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use config::OpenTelemetry;
-use config::value::without_login;
+use config::value::split_credentials;
 use net::http;
 use serde_json::Value;
 
@@ -13,23 +13,23 @@ const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Longest pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
-/// Longest answer that is read.
+/// Maximum number of bytes that are read from a response.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// One path of the receiver. Metrics and traces fail and pause separately.
-pub(super) struct Receiver<'a> {
+/// One URL path of the OpenTelemetry receiver. Metrics and traces fail and pause separately.
+pub(super) struct OtlpEndpoint<'a> {
     client: &'a http::Client,
     settings: &'a OpenTelemetry,
     url: String,
-    last: Outcome,
+    last: ExportOutcome,
     backoff: Duration,
     paused_until: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum ExportOutcome {
     Accepted,
-    /// The receiver has rejected a part of the data, or warns.
+    /// The receiver has rejected a part of the data, or has answered with a warning.
     Partial,
     /// The data must not be sent again.
     Rejected,
@@ -37,14 +37,14 @@ pub(super) enum Outcome {
     Retry,
 }
 
-impl<'a> Receiver<'a> {
-    pub fn new(client: &'a http::Client, settings: &'a OpenTelemetry, path: &str) -> Receiver<'a> {
+impl<'a> OtlpEndpoint<'a> {
+    pub fn new(client: &'a http::Client, settings: &'a OpenTelemetry, path: &str) -> OtlpEndpoint<'a> {
         let url = format!("{}{path}", settings.endpoint.trim_end_matches('/'));
-        Receiver {
+        OtlpEndpoint {
             client,
             settings,
             url,
-            last: Outcome::Accepted,
+            last: ExportOutcome::Accepted,
             backoff: Duration::ZERO,
             paused_until: Instant::now(),
         }
@@ -55,31 +55,33 @@ impl<'a> Receiver<'a> {
     }
 
     /// Sends a document. An outcome is logged if it differs from the last one.
-    pub async fn send(&mut self, body: &Value) -> Outcome {
+    pub async fn send(&mut self, body: &Value) -> ExportOutcome {
         let (outcome, why) = self.request(body).await;
-        if outcome != Outcome::Retry {
+        if outcome != ExportOutcome::Retry {
             self.backoff = Duration::ZERO;
         }
         if outcome != std::mem::replace(&mut self.last, outcome) {
-            let url = without_login(&self.url).0;
+            let url = split_credentials(&self.url).0;
             match outcome {
-                Outcome::Accepted => tracing::info!(url, "the receiver of OpenTelemetry answers again"),
-                Outcome::Partial => {
+                ExportOutcome::Accepted => tracing::info!(url, "the receiver of OpenTelemetry answers again"),
+                ExportOutcome::Partial => {
                     tracing::warn!(url, why, "the receiver of OpenTelemetry reports a partial success")
                 }
-                Outcome::Rejected => tracing::warn!(
+                ExportOutcome::Rejected => tracing::warn!(
                     url,
                     why,
                     "the receiver of OpenTelemetry takes nothing; the data is dropped"
                 ),
-                Outcome::Retry => tracing::warn!(url, why, "the receiver of OpenTelemetry takes nothing"),
+                ExportOutcome::Retry => {
+                    tracing::warn!(url, why, "the receiver of OpenTelemetry takes nothing")
+                }
             }
         }
         outcome
     }
 
-    /// Returns the outcome and its cause.
-    async fn request(&mut self, body: &Value) -> (Outcome, String) {
+    /// Posts a document, and returns the outcome with its cause.
+    async fn request(&mut self, body: &Value) -> (ExportOutcome, String) {
         let mut request = self.client.post(&self.url).header("content-type", "application/json");
         for (name, value) in &self.settings.headers {
             request = request.header(name, value.reveal());
@@ -88,34 +90,37 @@ impl<'a> Receiver<'a> {
             Ok(answer) => answer,
             Err(error) => {
                 self.pause(None);
-                return (Outcome::Retry, error);
+                return (ExportOutcome::Retry, error);
             }
         };
         let why = format!("the answer is {}", answer.status());
         if answer.status().is_success() {
             let body = answer.body(ANSWER_BYTES_MAX).await.unwrap_or_default();
-            partial_success(&body).map_or((Outcome::Accepted, why), |why| (Outcome::Partial, why))
+            partial_success(&body).map_or((ExportOutcome::Accepted, why), |why| (ExportOutcome::Partial, why))
         } else if RETRYABLE.contains(&answer.status().as_u16()) {
             self.pause(
-                answer.headers().get("retry-after").and_then(|value| http::retry_after(value.as_bytes())),
+                answer
+                    .headers()
+                    .get("retry-after")
+                    .and_then(|value| http::parse_retry_after(value.as_bytes())),
             );
-            (Outcome::Retry, why)
+            (ExportOutcome::Retry, why)
         } else {
-            (Outcome::Rejected, why)
+            (ExportOutcome::Rejected, why)
         }
     }
 
     /// Pauses for the time that the receiver has asked for, or else by exponential backoff.
     fn pause(&mut self, asked: Option<Duration>) {
         self.backoff = (self.backoff * 2).max(self.settings.interval).clamp(super::INTERVAL_MIN, BACKOFF_MAX);
-        // The jitter keeps the nodes of a cluster from returning at the same moment.
+        // The jitter keeps the nodes of a cluster from retrying at the same moment.
         let [jitter] = platform::random::bytes();
         let backoff = self.backoff * (256 + u32::from(jitter)) / 512;
         self.paused_until = Instant::now() + asked.unwrap_or(backoff).min(RETRY_AFTER_MAX);
     }
 }
 
-/// Describes the `partialSuccess` of an answer. An empty one is a full success.
+/// Describes the `partialSuccess` field of a response. An empty field means full success, and gives `None`.
 fn partial_success(body: &[u8]) -> Option<String> {
     let answer: Value = serde_json::from_slice(body).ok()?;
     let partial = &answer["partialSuccess"];

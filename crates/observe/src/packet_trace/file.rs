@@ -9,23 +9,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// Most lines that wait. Further lines are dropped, and the file reports their number.
+/// Maximum number of queued lines. Further lines are dropped, and the file reports their number.
 const WAITING_MAX: usize = 2_000;
 /// Largest size of a file. A trace that nobody stops must not fill the disk.
 const BYTES_MAX: u64 = 512 << 20;
-/// Only the operator may read the messages of clients.
+/// The file mode: only the owner may read the file, because it contains the messages of clients.
 const MODE: u32 = 0o600;
 
 /// The queue of the lines for a file.
 #[derive(Debug, Clone)]
-pub struct Lines {
+pub struct TraceFileQueue {
     queue: SyncSender<String>,
     dropped: Arc<AtomicU64>,
 }
 
-impl Lines {
+impl TraceFileQueue {
     /// Opens a file for appending, and creates its directory.
-    pub fn open(path: &Path) -> io::Result<Lines> {
+    pub fn open(path: &Path) -> io::Result<TraceFileQueue> {
         if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             platform::log::make_dir(dir)?;
         }
@@ -33,7 +33,7 @@ impl Lines {
             .create(true)
             .append(true)
             .mode(MODE)
-            // Opening a pipe without a reader fails instead of waiting for one, which would stop the node.
+            // With this flag, opening a named pipe without a reader fails instead of blocking the node.
             .custom_flags(libc::O_NONBLOCK)
             .open(path)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
@@ -41,11 +41,11 @@ impl Lines {
         let dropped = Arc::new(AtomicU64::new(0));
         let (counter, path) = (dropped.clone(), path.to_owned());
         std::thread::Builder::new().name("trace".to_owned()).spawn(move || {
-            if let Err(error) = write(file, &waiting, &counter) {
+            if let Err(error) = write_queued_lines(file, &waiting, &counter) {
                 tracing::warn!(file = %path.display(), %error, "a trace ends before it was stopped");
             }
         })?;
-        Ok(Lines { queue, dropped })
+        Ok(TraceFileQueue { queue, dropped })
     }
 
     /// Queues a line, which ends with a line break.
@@ -57,7 +57,7 @@ impl Lines {
 }
 
 /// Writes lines until the queue is closed. The buffer is flushed whenever no line waits.
-fn write(file: File, lines: &Receiver<String>, dropped: &AtomicU64) -> io::Result<()> {
+fn write_queued_lines(file: File, lines: &Receiver<String>, dropped: &AtomicU64) -> io::Result<()> {
     let mut bytes = file.metadata()?.len();
     let mut out = BufWriter::new(file);
     while let Ok(first) = lines.recv() {

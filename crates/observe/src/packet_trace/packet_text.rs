@@ -7,7 +7,7 @@ use mqtt::gateway::{CONTROL, Control};
 use mqtt::packet::{AckKind, Packet, Will, kind};
 use mqtt::{Frame, Properties, Property, Reason, Version};
 
-/// Most bytes of a payload that are shown.
+/// Maximum number of bytes of a payload that are shown.
 const SHOWN_BYTES_MAX: usize = 1024;
 
 /// Describes the packet in a frame, or the reason why it is invalid. Passwords and authentication data are left out.
@@ -30,19 +30,19 @@ pub fn describe(
         Ok(packet) => packet,
         Err(reason) => {
             let has_secrets = matches!(frame.kind, kind::CONNECT | kind::AUTH);
-            let body = if has_secrets { "******".to_owned() } else { bytes(frame.body) };
+            let body = if has_secrets { "******".to_owned() } else { format_bytes(frame.body) };
             return format!("a wrong packet of type {}, {}: {body}", frame.kind, reason.name());
         }
     };
     let (qos, retain, dup) = (frame.flags >> 1 & 3, frame.flags & 1, frame.flags >> 3);
-    let mut text = format!("{}(Q{qos}, R{retain}, D{dup}", name(packet));
+    let mut text = format!("{}(Q{qos}, R{retain}, D{dup}", packet_name(packet));
     // Writing into a String cannot fail.
-    let _ = facts(packet, version, gateway, &mut text);
+    let _ = write_packet_fields(packet, version, gateway, &mut text);
     text.push(')');
     text
 }
 
-fn bytes(bytes: &[u8]) -> String {
+fn format_bytes(bytes: &[u8]) -> String {
     let (mut text, shown) = match std::str::from_utf8(bytes) {
         Ok(all) => {
             let shown = all.floor_char_boundary(SHOWN_BYTES_MAX);
@@ -62,10 +62,10 @@ fn bytes(bytes: &[u8]) -> String {
 
 fn will_text(will: &Will<'_>) -> String {
     let (qos, retain) = (will.qos as u8, u8::from(will.retain));
-    format!("Q{qos}, R{retain}, Topic={}, Payload={}", will.topic, bytes(will.payload))
+    format!("Q{qos}, R{retain}, Topic={}, Payload={}", will.topic, format_bytes(will.payload))
 }
 
-fn name(packet: &Packet<'_>) -> &'static str {
+fn packet_name(packet: &Packet<'_>) -> &'static str {
     match packet {
         Packet::Connect(_) => "CONNECT",
         Packet::Connack(_) => "CONNACK",
@@ -87,7 +87,7 @@ fn name(packet: &Packet<'_>) -> &'static str {
     }
 }
 
-fn facts(
+fn write_packet_fields(
     packet: &Packet<'_>,
     version: Version,
     gateway: Option<Gateway>,
@@ -116,7 +116,7 @@ fn facts(
                 0 => write!(text, "undefined")?,
                 id => write!(text, "{id}")?,
             }
-            write!(text, ", Payload={}", bytes(p.payload))?;
+            write!(text, ", Payload={}", format_bytes(p.payload))?;
             p.properties
         }
         Packet::Ack(p) => {
@@ -186,9 +186,9 @@ mod tests {
 
     #[test]
     fn a_payload_is_shown_as_text_or_in_hexadecimal_and_cut_if_it_is_long() {
-        assert_eq!(bytes(b"a\n\"b\""), "\"a\\n\\\"b\\\"\"");
-        assert_eq!(bytes(&[0xff, 1]), "0xff01");
+        assert_eq!(format_bytes(b"a\n\"b\""), "\"a\\n\\\"b\\\"\"");
+        assert_eq!(format_bytes(&[0xff, 1]), "0xff01");
         let long = "é".repeat(600);
-        assert!(bytes(long.as_bytes()).ends_with("é\"... (1200 bytes)"));
+        assert!(format_bytes(long.as_bytes()).ends_with("é\"... (1200 bytes)"));
     }
 }

@@ -1,10 +1,12 @@
-//! The topic of an event of a client. A client chooses its id, and a subscriber closes its connection at a topic that it refuses.
+//! The `$SYS` topic for an event of a client. A client chooses its id, and a subscriber disconnects if it gets an invalid
+//! topic.
 
 use std::fmt::Write;
 
 use mqtt::topic::{has_discouraged_characters, has_wildcard};
 
-/// An id with more slashes becomes one level. A Mosquitto broker, at the other end of a bridge, refuses topics with 200 levels.
+/// A client id with more slashes is encoded as one topic level. A Mosquitto broker behind a bridge refuses topics with 200
+/// levels.
 const SLASHES_MAX: usize = 100;
 
 /// Returns `$SYS/brokers/NODE/clients/ID/WORD`. Characters that a topic must not or should not have (§1.5.4, §4.7.1) are percent-encoded,

@@ -1,5 +1,5 @@
-//! The `disconnected` events of the clients of a failed node (ADR 0036). Every peer has their ids from the session registry. The
-//! leader of the replicated log publishes them: there is one, and none on the smaller side of a split.
+//! The `disconnected` events of the clients of a failed node (ADR 0036). Every peer has their ids from the session registry.
+//! The Raft leader publishes the events, because there is only one leader, and none on the smaller side of a network split.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,41 +10,41 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use node::replica::{self, ReplicaMessage};
-use node::shard::message::home;
+use node::shard::message::home_shard_index;
 use node::{Admission, Busy, Node, NodeEvent};
 
 use super::client_topic::client_topic;
 
-/// Time for which clients and subscribers can connect again, and the node can return.
+/// The delay before the events are published, in which clients and subscribers can reconnect, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
-/// Longest wait for a leader and for capacity, and the pause between two attempts.
+/// Maximum wait for a Raft leader and for the end of back-pressure. Attempts are `RETRY_AFTER` apart.
 const LIMIT: Duration = Duration::from_secs(120);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Events that a shard publishes at a time.
+/// Maximum number of events that are published at a time for one shard.
 const BATCH_MAX: usize = 256;
 
-/// Publishes them from now on, while the module `emqx_mod_presence` is on.
+/// From now on, publishes `disconnected` events for the clients of failed nodes, while the module `emqx_mod_presence` is on.
 pub fn publish_lost_clients(node: &Arc<Node>) {
-    if !replica::is_wanted(&node.settings()) {
+    if !replica::is_replication_enabled(&node.settings()) {
         return;
     }
     let weak = Arc::downgrade(node);
-    node.watch(move |event| {
+    node.watch_events(move |event| {
         if let NodeEvent::PeerFailed { name, clients } = event
             && let Some(node) = weak.upgrade()
         {
-            tokio::task::spawn_local(publish(node, name.to_owned(), clients.to_vec()));
+            tokio::task::spawn_local(publish_disconnected_events(node, name.to_owned(), clients.to_vec()));
         }
     });
 }
 
-async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
+async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
     let qos = node.settings().modules.presence_qos.and_then(QoS::from_bits)?;
     let (shards, lost_at, until) = (&node.shards, Clock::epoch().0, Instant::now() + LIMIT);
     let pause = || (Instant::now() < until).then(|| sleep(RETRY_AFTER));
     sleep(GRACE).await;
     loop {
-        match replica::ask(shards, ReplicaMessage::IsLeader).await? {
+        match replica::ask_replica(shards, ReplicaMessage::IsLeader).await? {
             Some(true) => break,
             Some(false) => return None,
             None => pause()?.await,
@@ -59,10 +59,10 @@ async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()
             "disconnected_at": lost_at,
             "ts": Clock::epoch().0,
         });
-        super::own_message(&topic, &payload.to_string(), qos, false)
+        super::system_message(&topic, &payload.to_string(), qos, false)
     };
     let mut by_home = vec![Vec::new(); shards.len()];
-    ids.into_iter().for_each(|id| by_home[home(&id, shards.len())].push(id));
+    ids.into_iter().for_each(|id| by_home[home_shard_index(&id, shards.len())].push(id));
     for (shard, ids) in shards.iter().zip(&by_home) {
         for ids in ids.chunks(BATCH_MAX) {
             loop {

@@ -3,29 +3,30 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker::{Cause, ClientInfo, Event, EventKind, Scope, Selector};
+use broker::{ClientInfo, ConnectionEndCause, Event, EventKind, Selector, SelectorScope};
 use mqtt::{Epoch, QoS};
 use node::{Node, Observer};
 use platform::Clock;
 use serde_json::json;
 
 use super::client_topic::client_topic;
-use super::own_message;
+use super::system_message;
 
-/// Publishes them from now on, while the module is on and some client of the cluster subscribes to `$SYS` topics.
+/// From now on, publishes `connected` and `disconnected` messages, while the module is on and any client subscribes to
+/// `$SYS` topics.
 pub fn publish_presence(node: &Arc<Node>) {
-    node.observe(Presence(node.clone())).detach();
+    node.add_observer(PresenceObserver(node.clone())).detach();
 }
 
 #[derive(Clone)]
-struct Presence(Arc<Node>);
+struct PresenceObserver(Arc<Node>);
 
-impl Observer for Presence {
+impl Observer for PresenceObserver {
     fn selector(&self) -> Selector {
-        Selector::new(&[EventKind::Connected, EventKind::Disconnected], Scope::All)
+        Selector::new(&[EventKind::Connected, EventKind::Disconnected], SelectorScope::All)
     }
 
-    fn event(&mut self, event: &Event<'_>, _: Epoch) {
+    fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         let (client, cause) = match *event {
             _ if !self.0.shared.is_sys_wanted.load(Ordering::Relaxed) => return,
             Event::Connected { client, .. } => (client, None),
@@ -34,17 +35,23 @@ impl Observer for Presence {
         };
         let settings = self.0.settings();
         let is_wanted = match cause {
-            Some(Cause::TakenOver) => settings.broker.client_disconnect_takeovered,
-            Some(Cause::Discarded) => settings.broker.client_disconnect_discarded,
+            Some(ConnectionEndCause::TakenOver) => settings.broker.client_disconnect_takeovered,
+            Some(ConnectionEndCause::Discarded) => settings.broker.client_disconnect_discarded,
             _ => true,
         };
         if is_wanted && let Some(qos) = settings.modules.presence_qos.and_then(QoS::from_bits) {
-            publish(&self.0, &client.info(), client.local().port(), cause, qos);
+            publish_presence_event(&self.0, &client.info(), client.local_address().port(), cause, qos);
         }
     }
 }
 
-fn publish(node: &Node, about: &ClientInfo, port: u16, cause: Option<Cause>, qos: QoS) {
+fn publish_presence_event(
+    node: &Node,
+    about: &ClientInfo,
+    port: u16,
+    cause: Option<ConnectionEndCause>,
+    qos: QoS,
+) {
     let mut payload = json!({
         "clientid": about.client_id,
         "username": about.username.as_deref().unwrap_or("undefined"),
@@ -64,11 +71,16 @@ fn publish(node: &Node, about: &ClientInfo, port: u16, cause: Option<Cause>, qos
             "connected"
         }
         Some(cause) => {
-            payload["reason"] = json!(cause.word());
+            payload["reason"] = json!(cause.name());
             payload["disconnected_at"] = json!(about.disconnected_at);
             "disconnected"
         }
     };
     let topic = client_topic(&node.name, &about.client_id, word);
-    node.publisher_about(&about.client_id).send(own_message(&topic, &payload.to_string(), qos, false));
+    node.publisher_about(&about.client_id).publish_unconfirmed(system_message(
+        &topic,
+        &payload.to_string(),
+        qos,
+        false,
+    ));
 }

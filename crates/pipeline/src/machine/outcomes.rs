@@ -1,34 +1,34 @@
-//! The end of an attempt: final outcomes, the search for a bad record in a batch, and the parking of its key.
+//! Handles the outcomes of an attempt: finishes records, searches a batch for a bad record, and isolates that record's key.
 
 use mqtt::Now;
 
-use super::{Batch, Effects, Flight, Pipeline, due};
-use crate::blame::{Failure, PATIENCE_MS, SLOW_MS, Verdict};
-use crate::options::Order;
+use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due};
+use crate::blame::{FailedAttempt, PATIENCE_MS, SLOW_MS, Verdict};
+use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
 
-/// Halving a batch that has failed slowly would take too long. It is cut into this many parts instead.
+/// A batch that has failed slowly is split into this many parts, because repeated halving would take too long.
 const SLOW_PARTS: usize = 128;
 
-/// A batch that has come back: its size, its start and its end.
+/// A finished attempt to send a batch: its number of records, its start time and its end time.
 #[derive(Clone, Copy)]
 pub(super) struct Attempt {
     size: usize,
     pub sent: Now,
     pub time: Time,
-    /// The buffer or window has room, so no further key waits behind it.
+    /// True if the buffer or read window has room, so no further key waits outside it.
     has_room: bool,
 }
 
 /// The consequence of an outcome for the stream of its record.
 #[derive(Clone, Copy)]
-pub(super) enum Step {
+pub(super) enum NextStep {
     /// The receiver has taken or rejected the record.
     Answered,
-    /// The record is given up, and the next one may be like it.
+    /// The record is given up as bad, and the next record of its key may be bad too.
     GivenUp,
-    /// Some record of the batch is the cause.
+    /// An unknown record of the batch has caused the failure, so the batch is split to find it.
     Search,
     BackOff,
     RepeatAt(Now),
@@ -41,14 +41,16 @@ impl Pipeline {
         if batch.is_probe() {
             return self.health.end_probe(outcomes.first(), time.now);
         }
-        let Some(Flight { numbers, sent, mut stream, .. }) = self.flights.remove(&batch.slot) else { return };
+        let Some(InflightBatch { numbers, sent, mut stream, .. }) = self.flights.remove(&batch.slot) else {
+            return;
+        };
         if let Some(number) = self.trial.take() {
             if self.turns.end_trial(number, outcomes.first().unwrap_or(&Outcome::Skipped), time.now) {
-                self.health.note_answer();
+                self.health.record_answer();
             }
             return;
         }
-        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.room() > 0 };
+        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.free_window_bytes() > 0 };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
             // Without a back-off such a sink would be called in a busy loop.
@@ -66,20 +68,21 @@ impl Pipeline {
         }
         // The streams are set aside, so that one of them and the machine can be changed together.
         let mut streams = std::mem::take(&mut self.streams);
-        let by_lane = self.limits.order == Order::ByLane;
+        let by_lane = self.limits.order == KeyOrdering::ByLane;
         if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) =
             (by_lane, stream, &outcomes[..])
         {
-            // The later records of the key follow when they reach the front of the lane.
-            streams.edit(stream, |lane| self.schedule(lane, Step::Answered, attempt));
+            // Only the failed record leaves the lane now. Later records of its key are moved when they reach the front of
+            // the lane.
+            streams.edit(stream, |lane| self.schedule_next_batch(lane, NextStep::Answered, attempt));
             stream = StreamId::Parked(batch.records[0].key);
         }
         let mut results = numbers.into_iter().zip(batch.records).zip(outcomes).peekable();
         while let Some(((_, Record { key, .. }), _)) = results.peek() {
             let (key, count) = (*key, if by_lane { attempt.size } else { 1 });
             streams.edit(if by_lane { stream } else { StreamId::Main(key) }, |stream| {
-                self.settle(stream, results.by_ref().take(count), attempt, out);
-                if !by_lane && matches!(stream.phase, Phase::Fresh(_)) && self.blame.is_known(key) {
+                self.apply_stream_outcomes(stream, results.by_ref().take(count), attempt, out);
+                if !by_lane && matches!(stream.phase, Phase::Fresh(_)) && self.blame.is_suspect_key(key) {
                     stream.phase = Phase::Retrying(time.now);
                 }
             });
@@ -89,148 +92,157 @@ impl Pipeline {
     }
 
     /// Applies the outcomes for the records of one stream, and schedules its next batch.
-    fn settle(
+    fn apply_stream_outcomes(
         &mut self,
         stream: &mut Stream,
         results: impl Iterator<Item = ((u64, Record), Outcome)>,
         attempt: Attempt,
         out: &mut Effects,
     ) {
-        let (mut next, mut suspects, mut last_suspect) = (Step::Skipped, 0_usize, 0);
+        let (mut next, mut suspects, mut last_suspect) = (NextStep::Skipped, 0_usize, 0);
         for ((number, record), outcome) in results {
-            let step = self.apply(stream, (number, record), outcome, attempt, out);
-            if matches!(step, Step::Search) {
+            let step = self.apply_outcome(stream, (number, record), outcome, attempt, out);
+            if matches!(step, NextStep::Search) {
                 (suspects, last_suspect) = (suspects + 1, number);
             }
             next = match (next, step) {
-                (Step::BackOff, _) | (_, Step::Skipped) | (Step::Search, Step::Answered) => next,
+                (NextStep::BackOff, _) | (_, NextStep::Skipped) | (NextStep::Search, NextStep::Answered) => {
+                    next
+                }
                 _ => step,
             };
         }
-        self.schedule(stream, next, attempt);
-        if suspects > 0 && self.limits.order == Order::ByLane {
+        self.schedule_next_batch(stream, next, attempt);
+        if suspects > 0 && self.limits.order == KeyOrdering::ByLane {
             let is_slow = attempt.time.now.since(attempt.sent) >= SLOW_MS;
             stream.batch_max = Some(suspects.div_ceil(if is_slow { SLOW_PARTS } else { 2 }));
             stream.search_until = stream.search_until.max(if is_slow { last_suspect } else { 0 });
         }
     }
 
-    pub(super) fn schedule(&mut self, stream: &mut Stream, step: Step, Attempt { sent, time, .. }: Attempt) {
-        let by_key = self.limits.order == Order::ByKey;
+    pub(super) fn schedule_next_batch(
+        &mut self,
+        stream: &mut Stream,
+        step: NextStep,
+        Attempt { sent, time, .. }: Attempt,
+    ) {
+        let by_key = self.limits.order == KeyOrdering::ByKey;
         if stream.first_number().is_none_or(|first| first > stream.search_until) {
             stream.batch_max = stream.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
         }
         match step {
-            Step::Answered => (stream.failures, stream.is_stuck) = (0, false),
-            Step::GivenUp | Step::RepeatAt(_) => (stream.failures, stream.is_stuck) = (0, by_key),
-            Step::BackOff => {
-                let is_own_fault = stream.suspicion.is_some() && self.health.is_vouched_for(time.now);
+            NextStep::Answered => (stream.failures, stream.is_stuck) = (0, false),
+            NextStep::GivenUp | NextStep::RepeatAt(_) => (stream.failures, stream.is_stuck) = (0, by_key),
+            NextStep::BackOff => {
+                let is_own_fault =
+                    stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
                 if stream.failures == 0 && !is_own_fault {
-                    self.health.note_new_failure();
+                    self.health.record_new_failure();
                 }
                 (stream.failures, stream.is_stuck) = (stream.failures.saturating_add(1), by_key);
             }
-            Step::Search | Step::Skipped => {}
+            NextStep::Search | NextStep::Skipped => {}
         }
-        if !by_key && (stream.suspicion.is_some() || matches!(step, Step::GivenUp)) {
+        if !by_key && (stream.suspicion.is_some() || matches!(step, NextStep::GivenUp)) {
             stream.batch_max = Some(1);
         }
         stream.phase = match step {
-            // The wait for a time-out is part of the back-off.
-            Step::BackOff => {
+            // The back-off counts from the start of the attempt, so it includes any wait for a timeout.
+            NextStep::BackOff => {
                 Phase::Retrying(sent.plus(self.health.back_off_ms(stream.failures)).max(time.now))
             }
-            Step::RepeatAt(at) => Phase::Retrying(at),
-            Step::Search => Phase::Retrying(time.now),
-            Step::Answered | Step::GivenUp | Step::Skipped => {
-                Phase::Fresh(due(stream, self.batch_size(), self.options.batch_ms, time))
+            NextStep::RepeatAt(at) => Phase::Retrying(at),
+            NextStep::Search => Phase::Retrying(time.now),
+            NextStep::Answered | NextStep::GivenUp | NextStep::Skipped => {
+                Phase::Fresh(next_batch_due(stream, self.batch_size(), self.options.batch_ms, time))
             }
         };
     }
 
-    /// True if a further dead letter would remove one since which the receiver has taken nothing. Its probes may pass in an outage.
-    fn would_lose_a_letter(&self, weight: u64) -> bool {
-        self.dead.are_full(weight, self.dead_bytes_max())
+    /// True if a new dead letter would evict one made since the last delivery, which an undetected outage may have caused.
+    fn would_evict_recent_letter(&self, weight: u64) -> bool {
+        self.dead.would_evict_oldest(weight, self.dead_letter_bytes_max())
             && self.health.given_up_since_delivery() >= self.dead.letters.len()
     }
 
     /// Finishes a record, or returns it to its stream.
-    fn apply(
+    fn apply_outcome(
         &mut self,
         stream: &mut Stream,
         (number, record): (u64, Record),
         outcome: Outcome,
         Attempt { size, sent, time, has_room }: Attempt,
         out: &mut Effects,
-    ) -> Step {
+    ) -> NextStep {
         let is_blocked = matches!(outcome, Outcome::Blocked(_));
-        let is_alone = size == 1 || self.limits.order == Order::ByKey;
+        let is_alone = size == 1 || self.limits.order == KeyOrdering::ByKey;
         let (step, cause) = match outcome {
             Outcome::Delivered => {
                 match stream.suspicion.take().filter(|it| it.number == number) {
-                    Some(_) => self.health.note_recovery(sent),
-                    None => self.health.note_delivery(sent),
+                    Some(_) => self.health.record_recovery(sent),
+                    None => self.health.record_delivery(sent),
                 }
                 self.stats.count_delivery(time.age(&record), time.epoch);
-                self.finish(number, &record, out);
-                return Step::Answered;
+                self.finish_record(number, &record, out);
+                return NextStep::Answered;
             }
             Outcome::BatchRejected(_) if size > 1 => {
-                self.health.note_answer();
+                self.health.record_answer();
                 stream.insert(number, record);
-                return Step::Search;
+                return NextStep::Search;
             }
             Outcome::Skipped => {
                 stream.insert(number, record);
-                return Step::Skipped;
+                return NextStep::Skipped;
             }
             Outcome::BatchRejected(cause) => {
-                self.blame.note_rejection(record.key, time.now);
-                (Step::Answered, cause)
+                self.blame.record_batch_rejection(record.key, time.now);
+                (NextStep::Answered, cause)
             }
-            Outcome::Rejected(cause) => (Step::Answered, cause),
+            Outcome::Rejected(cause) => (NextStep::Answered, cause),
             Outcome::Retry(cause) => {
                 stream.suspicion = None;
-                (Step::BackOff, cause)
+                (NextStep::BackOff, cause)
             }
-            Outcome::Failed(cause) | Outcome::Blocked(cause) if !is_alone => (Step::Search, cause),
+            Outcome::Failed(cause) | Outcome::Blocked(cause) if !is_alone => (NextStep::Search, cause),
             Outcome::Failed(cause) | Outcome::Blocked(cause) => {
-                // The records behind a bad one must not expire with it.
+                // Give up a bad record within half of the time to live, so that the records behind it do not expire with it.
                 let patience_ms = self.options.ttl_ms.map_or(PATIENCE_MS, |ttl| PATIENCE_MS.min(ttl / 2));
-                let failure = Failure {
+                let failure = FailedAttempt {
                     number,
                     key: record.key,
                     cause: &cause,
                     is_blocked,
                     waiting: stream.count(),
                     has_room,
-                    is_spared: has_room && self.would_lose_a_letter(record.weight() + cause.len() as u64),
+                    is_spared: has_room
+                        && self.would_evict_recent_letter(record.memory_bytes() + cause.len() as u64),
                     sent,
                     now: time.now,
                     patience_ms,
                 };
-                match self.blame.judge(&mut stream.suspicion, &failure, &mut self.health) {
-                    Verdict::Bad => (Step::GivenUp, cause),
-                    Verdict::Open => (Step::BackOff, cause),
+                match self.blame.judge_failure(&mut stream.suspicion, &failure, &mut self.health) {
+                    Verdict::Bad => (NextStep::GivenUp, cause),
+                    Verdict::Open => (NextStep::BackOff, cause),
                     Verdict::Scan => {
                         self.begin_scan(record.key, (number, cause.clone()), is_blocked, time.now);
-                        (Step::BackOff, cause)
+                        (NextStep::BackOff, cause)
                     }
-                    Verdict::RepeatAt(at) => (Step::RepeatAt(at), cause),
+                    Verdict::RepeatAt(at) => (NextStep::RepeatAt(at), cause),
                 }
             }
         };
-        if matches!(step, Step::Answered | Step::GivenUp) {
+        if matches!(step, NextStep::Answered | NextStep::GivenUp) {
             stream.suspicion = None;
-            self.finish(number, &record, out);
+            self.finish_record(number, &record, out);
             self.reject(record, cause, time, out);
-            if matches!(step, Step::Answered) || self.count == 0 {
-                self.health.note_answer();
+            if matches!(step, NextStep::Answered) || self.count == 0 {
+                self.health.record_answer();
             }
         } else {
             self.health.failing_since.get_or_insert(time.now);
             self.stats.retried += 1;
-            self.stats.note_error(cause, time.epoch);
+            self.stats.record_error(cause, time.epoch);
             stream.insert(number, record);
         }
         step

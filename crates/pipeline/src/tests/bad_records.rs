@@ -13,7 +13,7 @@ const TIME_OUT_MS: u64 = 5_000;
 /// The goals: a bad record ends in this time, and a record of another key arrives in that one.
 const DEAD_LETTER_MS: u64 = 30_000;
 const HEALTHY_MS: u64 = 1_000;
-const ORDERS: [Order; 2] = [Order::ByLane, Order::ByKey];
+const ORDERS: [KeyOrdering; 2] = [KeyOrdering::ByLane, KeyOrdering::ByKey];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -71,20 +71,21 @@ fn number(record: &Record) -> usize {
 }
 
 impl World {
-    fn new(order: Order, lanes: usize) -> World {
+    fn new(order: KeyOrdering, lanes: usize) -> World {
         World::with(order, lanes, None, None)
     }
 
     /// Its probes write nothing, as those of a web server.
-    fn unprobed(order: Order, lanes: usize) -> World {
+    fn unprobed(order: KeyOrdering, lanes: usize) -> World {
         World { probe: Outcome::Skipped, ..World::new(order, lanes) }
     }
 
-    fn with(order: Order, lanes: usize, window: Option<u64>, ttl_ms: Option<u64>) -> World {
+    fn with(order: KeyOrdering, lanes: usize, window: Option<u64>, ttl_ms: Option<u64>) -> World {
         let capacity = window.map_or(Capacity::Buffer(1 << 30), Capacity::Window);
         let options =
             Options { capacity, ttl_ms, batch_size: 100, keeps_dead_letters: false, ..super::OPTIONS };
-        let limits = SinkLimits { lanes, batch_max: if order == Order::ByKey { 1 } else { 100 }, order };
+        let limits =
+            SinkLimits { lanes, batch_max: if order == KeyOrdering::ByKey { 1 } else { 100 }, order };
         let (stored, attempts, fates, last_of_key) = Default::default();
         let machine = Pipeline::new(options, limits, 7);
         World {
@@ -117,7 +118,7 @@ impl World {
                 let (batch, outcomes) = ended.remove();
                 self.machine.complete(batch, outcomes, time, &mut out);
             }
-            while self.machine.room() > 0
+            while self.machine.free_window_bytes() > 0
                 && let Some((number, record)) = self.stored.pop_front()
             {
                 self.machine.push(number, record, time, &mut out);
@@ -128,7 +129,7 @@ impl World {
                 assert_eq!(self.fates[number(&record)].rejected.replace(self.now), None);
             }
             out.batches.into_iter().for_each(|batch| self.send(batch));
-            let may_read = self.machine.room() > 0 && !self.stored.is_empty();
+            let may_read = self.machine.free_window_bytes() > 0 && !self.stored.is_empty();
             let wake_at = self.machine.wake_at(time).map(|at| at.0).inspect(|at| assert!(*at > self.now));
             let times = [wake_at, self.attempts.keys().next().map(|it| it.0), may_read.then_some(self.now)];
             match times.into_iter().flatten().min().filter(|at| *at <= end) {
@@ -164,7 +165,7 @@ impl World {
                 self.last_of_key.insert(record.key, number(record)) < Some(number(record)),
                 "the order of a key"
             );
-            assert!(self.limits.order == Order::ByKey || batch.lane == self.limits.lane_of(record));
+            assert!(self.limits.order == KeyOrdering::ByKey || batch.lane == self.limits.lane_of(record));
             self.fates[number(record)].delivered = Some(self.now + took);
         }
         assert!(self.attempts.keys().all(|(_, slot)| *slot != batch.slot));
@@ -188,7 +189,7 @@ impl World {
             let is_in_time = end.is_some_and(|end| end - fate.created <= limit);
             assert!(is_in_time && other.is_none(), "{fate:?} with {:?}", self.limits);
         }
-        assert_eq!((self.machine.bytes(), self.machine.room() > 0), (0, true));
+        assert_eq!((self.machine.bytes(), self.machine.free_window_bytes() > 0), (0, true));
     }
 
     fn rejected(&self) -> usize {
@@ -226,7 +227,7 @@ fn five_of_37_devices_with_refused_records_delay_no_other() {
 
 #[test]
 fn a_hanging_record_delays_other_keys_only_until_it_has_failed_alone() {
-    let mut world = World::new(Order::ByLane, 1);
+    let mut world = World::new(KeyOrdering::ByLane, 1);
     for second in 0..40 {
         (0..20).for_each(|key| {
             world.push(key, if (second, key) == (0, 7) { Kind::Hanging } else { Kind::Good })
@@ -279,7 +280,7 @@ fn the_records_behind_a_bad_one_leave_the_window_to_other_keys() {
 
 #[test]
 fn a_flood_of_invalid_records_leaves_its_lane() {
-    let mut world = World::new(Order::ByLane, 1);
+    let mut world = World::new(KeyOrdering::ByLane, 1);
     (0..3_000).for_each(|_| world.push(1, Kind::Invalid));
     world.push(2, Kind::Good);
     world.run(60_000);
@@ -335,7 +336,7 @@ fn an_outage_that_passes_for_bad_records_overflows_no_dead_letters() {
 #[test]
 fn the_records_behind_a_bad_one_do_not_expire_with_it() {
     for ttl_ms in [5_000, 15_000, 45_000] {
-        let mut world = World::with(Order::ByKey, 8, None, Some(ttl_ms));
+        let mut world = World::with(KeyOrdering::ByKey, 8, None, Some(ttl_ms));
         [Kind::Refused, Kind::Good].into_iter().for_each(|kind| world.push(1, kind));
         world.run(60_000);
         world.check(ttl_ms - 1, 0);

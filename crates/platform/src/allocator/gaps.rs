@@ -1,4 +1,4 @@
-//! Returns the unused parts of pages of mimalloc. Such a page has up to 4 MiB, and mimalloc keeps all of it for one live block.
+//! Returns unused parts of mimalloc pages to the system. A page has up to 4 MiB, and one live block keeps all of it.
 #![allow(unsafe_code, reason = "calls of the allocator and of the kernel; each block says why it is sound")]
 
 use std::ffi::c_void;
@@ -6,16 +6,16 @@ use std::ops::Range;
 
 use libmimalloc_sys::{mi_collect, mi_free, mi_good_size, mi_malloc};
 
-/// A smaller block has no whole page of the system beside the one in which mimalloc links it.
+/// Minimum block size to release: a smaller block has no whole OS page besides the one with mimalloc's free-list link.
 const BLOCK_BYTES_MIN: usize = 8 << 10;
-/// A larger block has a page of its own.
+/// Maximum block size to release: a larger block has its own mimalloc page.
 const BLOCK_BYTES_MAX: usize = 512 << 10;
-/// Most system calls for the ends of pages, and for free blocks.
+/// Maximum number of system calls for unused page ends, and also the maximum number for free blocks.
 const CALLS_MAX: usize = 256;
 
-/// A page: the first fields of `mi_heap_area_t`.
+/// A mimalloc page: the first fields of `mi_heap_area_t`.
 #[repr(C)]
-struct Area {
+struct HeapArea {
     blocks: *mut c_void,
     /// Bytes of all blocks, and of those that mimalloc has initialised.
     reserved: usize,
@@ -25,49 +25,49 @@ struct Area {
     block_size: usize,
 }
 
-type Visitor = extern "C" fn(*const c_void, &Area, *mut c_void, usize, &mut Gaps) -> bool;
+type Visitor = extern "C" fn(*const c_void, &HeapArea, *mut c_void, usize, &mut HeapGaps) -> bool;
 
-// These are in `mimalloc.h`, but not in the bindings.
+// The two functions below are declared in `mimalloc.h`, but are missing from the Rust bindings.
 unsafe extern "C" {
     fn mi_theap_get_default() -> *mut c_void;
     fn mi_theap_visit_blocks(
         heap: *const c_void,
         all_blocks: bool,
         visitor: Visitor,
-        gaps: &mut Gaps,
+        gaps: &mut HeapGaps,
     ) -> bool;
 }
 
-/// The findings of a visit, which must not allocate.
+/// The unused page ends and free blocks found by a heap walk. It has a fixed size, as the walk must not allocate.
 #[repr(C)]
-struct Gaps {
+struct HeapGaps {
     ends: usize,
     blocks: usize,
     /// The sizes of the last free blocks, in a ring. Pages are visited by ascending size.
     sizes: [usize; CALLS_MAX],
 }
 
-/// Returns the gaps in the pages of this thread to the system. Their next use costs page faults.
+/// Returns the unused parts of this thread's heap pages to the system. Using them again causes page faults.
 pub fn release_gaps() {
-    adopt_pages();
-    let mut gaps = Gaps { ends: 0, blocks: 0, sizes: [0; CALLS_MAX] };
+    reclaim_abandoned_pages();
+    let mut gaps = HeapGaps { ends: 0, blocks: 0, sizes: [0; CALLS_MAX] };
     // SAFETY: the heap is that of this thread, and the visitor neither allocates nor frees.
     unsafe { mi_theap_visit_blocks(mi_theap_get_default(), false, visit, &mut gaps) };
-    // A free block belongs to mimalloc, so this thread takes as many as there are.
+    // Free blocks belong to mimalloc, so allocate as many blocks as were found before discarding their contents.
     let sizes = gaps.sizes.into_iter().take(gaps.blocks);
     // SAFETY: any size may be allocated.
     let taken: Vec<_> = sizes.map(|size| (unsafe { mi_malloc(size) }, size)).collect();
     for (block, size) in taken.into_iter().filter(|(block, _)| !block.is_null()) {
         // SAFETY: this function owns the block. Its first page stays, as `mi_free` writes to it.
         unsafe {
-            discard(block.addr() + 1..block.addr() + size);
+            discard_pages(block.addr() + 1..block.addr() + size);
             mi_free(block);
         }
     }
 }
 
-/// A page that has been full belongs to no thread, and no visit finds it, until a thread needs a block of its size.
-fn adopt_pages() {
+/// Reclaims pages that were once full. They belong to no thread, so heap walks miss them until a thread allocates that size.
+fn reclaim_abandoned_pages() {
     let mut size = BLOCK_BYTES_MIN;
     // SAFETY: each block is freed once and never used. The other calls are always allowed.
     unsafe {
@@ -79,11 +79,17 @@ fn adopt_pages() {
     }
 }
 
-extern "C" fn visit(_: *const c_void, area: &Area, _: *mut c_void, _: usize, gaps: &mut Gaps) -> bool {
+extern "C" fn visit(
+    _: *const c_void,
+    area: &HeapArea,
+    _: *mut c_void,
+    _: usize,
+    gaps: &mut HeapGaps,
+) -> bool {
     if area.committed < area.reserved && gaps.ends < CALLS_MAX {
         gaps.ends += 1;
-        // SAFETY: the end of the page has no blocks yet, only bytes of a former page. No other thread makes blocks there.
-        unsafe { discard(area.blocks.addr() + area.committed..area.blocks.addr() + area.reserved) };
+        // SAFETY: the end of the page has no blocks yet, only bytes of a former page. No other thread creates blocks there.
+        unsafe { discard_pages(area.blocks.addr() + area.committed..area.blocks.addr() + area.reserved) };
     }
     if area.block_size >= BLOCK_BYTES_MIN {
         for _ in area.used..area.committed / area.block_size {
@@ -94,11 +100,11 @@ extern "C" fn visit(_: *const c_void, area: &Area, _: *mut c_void, _: usize, gap
     true
 }
 
-/// Frees the pages of the system that lie wholly within these addresses.
+/// Frees the OS pages that lie entirely within this address range.
 ///
 /// # Safety
-/// Nothing needs their contents, which become zeros.
-unsafe fn discard(bytes: Range<usize>) {
+/// The contents of the range must no longer be needed, because they become zeros.
+unsafe fn discard_pages(bytes: Range<usize>) {
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
     let (start, end) = (bytes.start.next_multiple_of(page), bytes.end / page * page);
     if start < end {

@@ -6,14 +6,14 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 
-/// Most lines of one log statement in one second.
+/// Maximum number of lines per second from one log statement.
 const LINES_MAX: u32 = 50;
 
 /// For each log statement: the last second in which it wrote lines, and their number.
 #[derive(Default)]
-pub(super) struct Bursts(Mutex<HashMap<Identifier, (u64, u32)>>);
+pub(super) struct LineRateLimiter(Mutex<HashMap<Identifier, (u64, u32)>>);
 
-impl Bursts {
+impl LineRateLimiter {
     /// Counts a line. Returns `false` if it exceeds the limit. `second` is the time since the log began.
     pub(super) fn admit(&self, statement: Identifier, second: u64) -> bool {
         let mut statements = self.0.lock();

@@ -16,15 +16,16 @@ pub(super) struct LogFile {
 }
 
 impl LogFile {
-    /// Opens the file that an earlier process wrote last. `rotation` is the size of a file in bytes and the number of files.
+    /// Opens the log file that was written last. `rotation` is the maximum file size in bytes and the number of files.
     pub(super) fn open(base: &Path, rotation: Option<(u64, u32)>) -> io::Result<Self> {
         let name_path =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", base.display()));
-        let number = rotation.map_or(0, |(_, count)| newest(base, count));
+        let number = rotation.map_or(0, |(_, count)| newest_file_number(base, count));
         let opened = base.parent().map_or(Ok(()), super::make_dir);
-        let out = match opened.and_then(|()| append(&numbered(base, number)).map_err(name_path)) {
-            // A full disk must not keep the node from starting. The file counts as moved, so later lines try again.
-            Err(error) if super::is_disk_full(&error) => append(Path::new("/dev/null"))?,
+        let out = match opened.and_then(|()| open_for_append(&numbered_path(base, number)).map_err(name_path))
+        {
+            // A full disk must not prevent the start. Log to `/dev/null` for now; later lines try to open the file again.
+            Err(error) if super::is_disk_full(&error) => open_for_append(Path::new("/dev/null"))?,
             opened => opened?,
         };
         let bytes = out.metadata().map_err(name_path)?.len();
@@ -54,7 +55,7 @@ impl LogFile {
     /// Opens the file again if it was deleted, or moved by logrotate.
     fn reopen_if_moved(&mut self) {
         let which = |file: io::Result<fs::Metadata>| file.map(|file| (file.dev(), file.ino())).ok();
-        if which(fs::metadata(numbered(&self.base, self.number))) != which(self.out.get_ref().metadata())
+        if which(fs::metadata(numbered_path(&self.base, self.number))) != which(self.out.get_ref().metadata())
             && let Ok(again) = Self::open(&self.base, self.rotation)
         {
             *self = again;
@@ -64,14 +65,14 @@ impl LogFile {
     fn rotate(&mut self, count: u32) {
         let _ = self.out.flush();
         let next = self.number % count + 1;
-        let path = numbered(&self.base, next);
+        let path = numbered_path(&self.base, next);
         let made = OpenOptions::new()
             .create(true)
             .write(true)
             .truncate(true)
             .open(&path)
-            .and_then(|_| append(&path));
-        // If no other file can be created, the log continues in this one.
+            .and_then(|_| open_for_append(&path));
+        // If the next file cannot be created, the log continues in the current file.
         if let Ok(file) = made {
             self.out = BufWriter::new(file);
             self.number = next;
@@ -80,7 +81,7 @@ impl LogFile {
     }
 }
 
-fn numbered(base: &Path, number: u32) -> PathBuf {
+fn numbered_path(base: &Path, number: u32) -> PathBuf {
     if number == 0 {
         return base.to_owned();
     }
@@ -89,13 +90,14 @@ fn numbered(base: &Path, number: u32) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn append(path: &Path) -> io::Result<File> {
+fn open_for_append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
 /// Returns the number of the file that was written last, or 1 if there is none.
-fn newest(base: &Path, count: u32) -> u32 {
-    let written = |number: u32| fs::metadata(numbered(base, number)).and_then(|found| found.modified()).ok();
+fn newest_file_number(base: &Path, count: u32) -> u32 {
+    let written =
+        |number: u32| fs::metadata(numbered_path(base, number)).and_then(|found| found.modified()).ok();
     let known = (1..=count).filter_map(|number| Some((written(number)?, number)));
     known.max().map_or(1, |(_, number)| number)
 }
@@ -113,7 +115,7 @@ mod tests {
             log.write(&format!("line {n}\n"));
         }
         log.flush();
-        let read = |n: u32| fs::read_to_string(numbered(&base, n)).unwrap();
+        let read = |n: u32| fs::read_to_string(numbered_path(&base, n)).unwrap();
         assert_eq!((read(1), read(2), read(3)), ("line 6\n".into(), "line 4\n".into(), "line 5\n".into()));
         drop(log);
         let again = LogFile::open(&base, Some((10, 3))).unwrap();
@@ -124,13 +126,13 @@ mod tests {
     fn a_full_disk_causes_no_rotation() {
         let dir = tempfile::tempdir().unwrap();
         let base = dir.path().join("emqx.log");
-        std::os::unix::fs::symlink("/dev/full", numbered(&base, 1)).unwrap();
+        std::os::unix::fs::symlink("/dev/full", numbered_path(&base, 1)).unwrap();
         let mut log = LogFile::open(&base, Some((20_000, 2))).unwrap();
-        fs::write(numbered(&base, 2), "how it began").unwrap();
+        fs::write(numbered_path(&base, 2), "how it began").unwrap();
         for _ in 0..1_000 {
             log.write(&"x".repeat(100));
         }
-        assert_eq!(fs::read_to_string(numbered(&base, 2)).unwrap(), "how it began");
+        assert_eq!(fs::read_to_string(numbered_path(&base, 2)).unwrap(), "how it began");
     }
 
     #[test]
@@ -143,7 +145,7 @@ mod tests {
                 log.write(line);
                 log.flush();
             };
-            let path = numbered(&base, u32::from(rotation.is_some()));
+            let path = numbered_path(&base, u32::from(rotation.is_some()));
             say("a\n");
             fs::rename(&path, dir.path().join("moved")).unwrap();
             say("b\n");

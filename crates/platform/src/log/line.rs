@@ -7,8 +7,8 @@ use tracing::field::{Field, Visit};
 
 use super::Level;
 
-/// Most characters of one field. Clients choose the length of their ids and topics, and could otherwise fill all log files within
-/// seconds.
+/// Maximum number of characters of one log field. Clients choose the length of their ids and topics, and could otherwise
+/// fill all log files within seconds.
 const FIELD_CHARS_MAX: usize = 1024;
 
 /// The message and the fields of an event, or the fields of a span.
@@ -26,7 +26,7 @@ enum Value {
 }
 
 impl Fields {
-    /// Adds the fields of an enclosing span. A field of the event itself wins.
+    /// Adds the fields of an enclosing span. If the event has a field of the same name, the event's value is kept.
     pub(super) fn add_context(&mut self, outer: &Fields) {
         for (name, value) in &outer.values {
             if !self.values.iter().any(|(known, _)| known == name) {
@@ -68,8 +68,9 @@ impl Visit for Fields {
     }
 }
 
-/// `2026-11-25T03:31:52.123Z [warning] the message, peer=emqx@h tries=3`. Only debug lines name their module.
-pub(super) fn text(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
+/// Formats an event: `2026-11-25T03:31:52.123Z [warning] the message, peer=emqx@h tries=3`. Only debug lines name their
+/// module.
+pub(super) fn format_text(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
     let mut body = one_line(&fields.message);
     for (i, (name, value)) in fields.values.iter().enumerate() {
         let comma = if i == 0 && !body.is_empty() { "," } else { "" };
@@ -81,23 +82,23 @@ pub(super) fn text(level: Level, target: &str, fields: &Fields, chars_limit: Opt
                 value.clone()
             };
         // Writing into a String cannot fail.
-        let _ = write!(body, "{comma} {name}={}", cut(value, Some(FIELD_CHARS_MAX)));
+        let _ = write!(body, "{comma} {name}={}", truncate_chars(value, Some(FIELD_CHARS_MAX)));
     }
     let module = if level <= Level::Debug { format!("{target}: ") } else { String::new() };
-    format!("{} [{}] {module}{}\n", now(), word(level), cut(body, chars_limit))
+    format!("{} [{}] {module}{}\n", now(), level_name(level), truncate_chars(body, chars_limit))
 }
 
-/// The same as a JSON object.
-pub(super) fn json(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
+/// Formats an event as a JSON object on one line.
+pub(super) fn format_json(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
     let mut object = serde_json::Map::new();
     object.insert("time".into(), now().into());
-    object.insert("level".into(), word(level).into());
+    object.insert("level".into(), level_name(level).into());
     object.insert("where".into(), target.into());
-    object.insert("msg".into(), cut(fields.message.clone(), chars_limit).into());
+    object.insert("msg".into(), truncate_chars(fields.message.clone(), chars_limit).into());
     let field_limit = chars_limit.map_or(FIELD_CHARS_MAX, |limit| limit.min(FIELD_CHARS_MAX));
     for (name, value) in &fields.values {
         let value = match value {
-            Value::Text(text) => cut(text.clone(), Some(field_limit)).into(),
+            Value::Text(text) => truncate_chars(text.clone(), Some(field_limit)).into(),
             Value::Bare(text) => serde_json::from_str(text).unwrap_or_else(|_| text.clone().into()),
         };
         object.entry(*name).or_insert(value);
@@ -105,9 +106,9 @@ pub(super) fn json(level: Level, target: &str, fields: &Fields, chars_limit: Opt
     format!("{}\n", serde_json::Value::Object(object))
 }
 
-fn word(level: Level) -> &'static str {
+fn level_name(level: Level) -> &'static str {
     // `all` is a threshold, not the level of an event.
-    if level == Level::All { Level::Debug.word() } else { level.word() }
+    if level == Level::All { Level::Debug.as_str() } else { level.as_str() }
 }
 
 /// Escapes line breaks and other control characters. Clients choose some of the texts, and must not be able to forge log lines.
@@ -120,7 +121,7 @@ pub fn one_line(text: &str) -> String {
         .collect()
 }
 
-fn cut(text: String, chars_limit: Option<usize>) -> String {
+fn truncate_chars(text: String, chars_limit: Option<usize>) -> String {
     match chars_limit {
         Some(limit) if text.chars().count() > limit => {
             text.chars().take(limit).chain("...".chars()).collect()
@@ -135,7 +136,8 @@ pub fn now() -> String {
     rfc3339(since.as_millis() as u64)
 }
 
-/// Formats milliseconds since 1970 in UTC. The days are those of Howard Hinnant's `civil_from_days`, for days that are not negative.
+/// Formats milliseconds since 1970 in UTC. The date uses Howard Hinnant's `civil_from_days` algorithm, for dates from 1970
+/// on.
 pub fn rfc3339(milliseconds: u64) -> String {
     let (seconds, ms) = (milliseconds / 1000, milliseconds % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
@@ -170,9 +172,9 @@ mod tests {
             message: "a\nb".into(),
             values: vec![("id", Value::Text("x\ny z".into())), ("n", Value::Bare("3".into()))],
         };
-        let line = text(Level::Warning, "here", &fields, None);
+        let line = format_text(Level::Warning, "here", &fields, None);
         assert!(line.ends_with(" [warning] a\\nb, id=\"x\\ny z\" n=3\n"), "{line}");
-        let line = json(Level::Error, "here", &fields, None);
+        let line = format_json(Level::Error, "here", &fields, None);
         assert_eq!(line.matches('\n').count(), 1);
         let value: serde_json::Value = serde_json::from_str(&line).unwrap();
         assert_eq!(value["msg"], "a\nb");
@@ -184,15 +186,17 @@ mod tests {
     fn long_fields_are_cut() {
         let long = Value::Text("\u{80} ".repeat(30_000));
         let fields = Fields { message: "m".into(), values: vec![("a", long.clone()), ("b", long)] };
-        for line in [text(Level::Warning, "here", &fields, None), json(Level::Warning, "here", &fields, None)]
-        {
+        for line in [
+            format_text(Level::Warning, "here", &fields, None),
+            format_json(Level::Warning, "here", &fields, None),
+        ] {
             assert!(line.chars().count() < 2 * FIELD_CHARS_MAX + 100 && line.contains("b"), "{}", line.len());
         }
     }
 
     #[test]
     fn a_cut_text_ends_with_dots() {
-        assert_eq!(cut("abcdef".into(), Some(3)), "abc...");
-        assert_eq!(cut("abc".into(), Some(3)), "abc");
+        assert_eq!(truncate_chars("abcdef".into(), Some(3)), "abc...");
+        assert_eq!(truncate_chars("abc".into(), Some(3)), "abc");
     }
 }

@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn level_names_are_values_of_the_setting() {
     for level in Level::ALL {
-        assert_eq!(level.word().parse::<Level>(), Ok(level));
+        assert_eq!(level.as_str().parse::<Level>(), Ok(level));
     }
     assert!("verbose".parse::<Level>().unwrap_err().contains("acceptable values are: all, debug"));
     assert!(Level::Error > Level::Warning);
@@ -63,12 +63,12 @@ fn a_rare_line_reaches_its_file_while_others_are_written_without_a_pause() {
     let sinks = Sinks { console: false, file: None, by_level };
     let (lines, waiting) = sync_channel(8);
     let writer = std::thread::spawn(move || write_lines(&waiting, sinks));
-    lines.send(Job::Line(Level::Error, "lost\n".into())).unwrap();
+    lines.send(WriterCommand::Line(Level::Error, "lost\n".into())).unwrap();
     let end = Instant::now() + Duration::from_secs(10);
     while std::fs::read_to_string(&path).unwrap() != "lost\n" {
         assert!(Instant::now() < end, "nobody can read it yet");
-        lines.send(Job::Line(Level::Info, "busy\n".into())).unwrap();
+        lines.send(WriterCommand::Line(Level::Info, "busy\n".into())).unwrap();
     }
-    lines.send(Job::End).unwrap();
+    lines.send(WriterCommand::End).unwrap();
     writer.join().unwrap();
 }

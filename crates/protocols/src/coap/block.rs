@@ -3,14 +3,14 @@
 
 use super::code;
 
-/// The value of a Block1 or Block2 option. The type in `coap-lite` ends at block 4,095.
+/// The value of a Block1 or Block2 option. The type in `coap-lite` is not used, as it supports only blocks up to 4,095.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// Counts from 0, in blocks of this size.
+    /// The block number, counted from 0 in blocks of this size.
     pub number: u32,
     /// Another block follows.
     pub more: bool,
-    /// SZX: from 0 for 16 bytes to 6 for 1,024.
+    /// The size exponent (SZX): from 0 for 16 bytes to 6 for 1,024 bytes.
     pub exponent: u8,
 }
 
@@ -27,7 +27,7 @@ impl Block {
         (self.number << 4) | (u32::from(self.more) << 3) | u32::from(self.exponent)
     }
 
-    /// The bytes of a full block.
+    /// The size of a full block in bytes.
     pub fn size(self) -> usize {
         16 << self.exponent
     }
@@ -39,29 +39,29 @@ impl Block {
 
     /// The block after this one.
     pub fn next(self) -> Block {
-        self.next_with(self.exponent)
+        self.next_with_exponent(self.exponent)
     }
 
     /// The block after this one, in the size that the peer asks for if that is smaller (§2.5).
-    pub fn next_with(self, exponent: u8) -> Block {
+    pub fn next_with_exponent(self, exponent: u8) -> Block {
         let exponent = exponent.min(self.exponent);
         Block { number: (self.number + 1) << (self.exponent - exponent), more: false, exponent }
     }
 
-    /// Returns this block of a body, with `more` set as due; `None` beyond the end.
-    pub fn cut(self, body: &[u8]) -> Option<(Block, &[u8])> {
+    /// Returns this block with `more` set correctly, and its part of the body; `None` if the block is beyond the end.
+    pub fn slice_body(self, body: &[u8]) -> Option<(Block, &[u8])> {
         let rest = body.get(self.offset()..).filter(|rest| !rest.is_empty() || self.number == 0)?;
         Some((Block { more: rest.len() > self.size(), ..self }, rest.get(..self.size()).unwrap_or(rest)))
     }
 }
 
-/// A body whose blocks arrive in order.
+/// Reassembles a body from blocks that arrive in order.
 #[derive(Debug, Default)]
-pub struct Assembly {
+pub struct BlockAssembly {
     body: Vec<u8>,
 }
 
-impl Assembly {
+impl BlockAssembly {
     /// Adds a block, and returns the body after the last one. Block 0 starts anew; another repeated block changes nothing.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Assembly {
         Ok((!block.more).then(|| std::mem::take(&mut self.body)))
     }
 
-    /// The bytes received so far.
+    /// The number of bytes received so far.
     pub fn bytes(&self) -> usize {
         self.body.len()
     }
@@ -99,10 +99,10 @@ mod tests {
     fn a_body_survives_a_change_of_the_block_size() {
         for length in [0, 1, 1024, 1025, 2048, 3000] {
             let body: Vec<u8> = (0..=250).cycle().take(length).collect();
-            let (mut assembly, mut wanted, mut whole) = (Assembly::default(), Block::FIRST, None);
-            while let Some((block, payload)) = wanted.cut(&body) {
+            let (mut assembly, mut wanted, mut whole) = (BlockAssembly::default(), Block::FIRST, None);
+            while let Some((block, payload)) = wanted.slice_body(&body) {
                 whole = assembly.add(block, payload, length).unwrap();
-                wanted = block.next_with(2);
+                wanted = block.next_with_exponent(2);
             }
             assert_eq!(whole, Some(body));
         }
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn gaps_short_blocks_and_excess_are_refused() {
-        let mut assembly = Assembly::default();
+        let mut assembly = BlockAssembly::default();
         let mut add =
             |number, payload: &[u8]| assembly.add(Block { number, more: true, exponent: 0 }, payload, 40);
         assert_eq!(add(1, &[1; 16]), Err(code::INCOMPLETE));

@@ -13,28 +13,28 @@ use super::retransmission::{EXCHANGE_LIFETIME_MS, TRANSMIT_SPAN_MS};
 use crate::datagram::Peer;
 use crate::seed::Seed;
 
-/// Many small tables keep the pause short when one is rebuilt.
+/// The number of hash tables. Many small tables keep the pause short when a table is rebuilt.
 const TABLES: usize = 256;
-/// The capacity of 16,384 buckets; all tables together take 68 MiB. A full table drops its oldest quarter, which leaves 55 seconds
-/// at 50,000 messages a second.
+/// Maximum number of entries in a table: the capacity of 16,384 buckets. All tables together take 68 MiB.
+/// A full table drops its oldest quarter, which leaves 55 seconds at 50,000 messages a second.
 const TABLE_ENTRIES_MAX: usize = 14_336;
 const SWEEP_INTERVAL_MS: u64 = 1_000;
-/// A sender may use the id of a NON again after this time (§4.8.2).
+/// A sender may reuse the id of a non-confirmable (NON) message after this time (§4.8.2).
 const NON_LIFETIME_MS: u64 = 145_000;
-/// A quarter of all message ids.
+/// The number of messages in a round: a quarter of all message ids. Rounds reveal that a device's ids have wrapped.
 const ROUND_MESSAGES: u32 = 1 << 14;
 
 /// The recent messages of all devices of a gateway.
 pub struct Duplicates {
     seed: Seed,
-    tables: Vec<HashTable<Entry>>,
-    /// The next table to lose its expired entries.
+    tables: Vec<HashTable<SeenMessage>>,
+    /// The index of the table whose expired entries are removed next.
     sweep_next: usize,
     sweep_at: Option<Now>,
 }
 
 impl Duplicates {
-    /// An empty memory.
+    /// Creates an empty cache of recent messages.
     pub fn new(seed: Seed) -> Duplicates {
         Duplicates { seed, tables: vec![HashTable::new(); TABLES], sweep_next: 0, sweep_at: None }
     }
@@ -52,7 +52,7 @@ impl Duplicates {
     /// Returns the remembered code if the message is a duplicate.
     pub fn find(&self, key: Key, now: Now) -> Option<u8> {
         let entry = self.tables[usize::from(key.table)].find(key.hash, |entry| entry.hash == key.hash)?;
-        // A device that restarts for each reading may send the same bytes from a new port, so that case has the shorter time.
+        // A device that restarts for each reading may send the same bytes from a new port, so the lifetime is shorter then.
         let lifetime = if entry.port != key.port {
             TRANSMIT_SPAN_MS
         } else if key.is_non {
@@ -64,19 +64,26 @@ impl Duplicates {
         (entry.age_ms(now) <= lifetime && !has_wrapped).then_some(entry.code)
     }
 
-    /// Stores or replaces the code of a message. Callers do this only after a login, so that strangers displace nothing.
+    /// Stores or replaces a message's response code. Called only after a login, so unauthenticated clients evict no entries.
     pub fn remember(&mut self, key: Key, code: u8, now: Now) {
         let table = &mut self.tables[usize::from(key.table)];
         if table.len() == table.capacity() && table.len() >= TABLE_ENTRIES_MAX / 2 {
-            make_room(table, now);
+            evict_oldest_entries(table, now);
         }
-        let entry = Entry { hash: key.hash, tick: tick(now), port: key.port, round: key.round as u8, code };
+        let entry = SeenMessage {
+            hash: key.hash,
+            tick: wrapping_millis(now),
+            port: key.port,
+            round: key.round as u8,
+            code,
+        };
         table.entry(key.hash, |entry| entry.hash == key.hash, |entry| entry.hash).insert(entry);
         self.sweep_at.get_or_insert_with(|| now.plus(EXCHANGE_LIFETIME_MS));
     }
 
-    /// Returns a count for [`Key::after`] at which this message and those near it are new again; 0 if the message is unknown.
-    pub fn count_beyond(&self, key: Key) -> u32 {
+    /// Returns a count for [`Key::with_message_count`] at which this message and nearby ones are new again; 0 if it is
+    /// unknown.
+    pub fn count_after_id_wrap(&self, key: Key) -> u32 {
         let entry = self.tables[usize::from(key.table)].find(key.hash, |entry| entry.hash == key.hash);
         entry.map_or(0, |entry| (u32::from(entry.round) + 2) * ROUND_MESSAGES)
     }
@@ -111,11 +118,11 @@ impl Duplicates {
 }
 
 /// Rebuilds a table at its largest size with its newest entries. Removal in place would leave tombstones, which make it grow.
-fn make_room(table: &mut HashTable<Entry>, now: Now) {
-    let mut entries: Vec<Entry> = table.drain().collect();
+fn evict_oldest_entries(table: &mut HashTable<SeenMessage>, now: Now) {
+    let mut entries: Vec<SeenMessage> = table.drain().collect();
     let kept = TABLE_ENTRIES_MAX / 4 * 3;
     if entries.len() > kept {
-        entries.select_nth_unstable_by_key(kept, |entry| tick(now).wrapping_sub(entry.tick));
+        entries.select_nth_unstable_by_key(kept, |entry| wrapping_millis(now).wrapping_sub(entry.tick));
         entries.truncate(kept);
     }
     table.reserve(TABLE_ENTRIES_MAX, |entry| entry.hash);
@@ -124,7 +131,7 @@ fn make_room(table: &mut HashTable<Entry>, now: Now) {
     }
 }
 
-/// The identity of a message. Keys are equal if the messages are, whatever their ports.
+/// The identity of a message. Equal messages have equal keys, even if they come from different ports.
 #[derive(Clone, Copy, Debug, Eq)]
 pub struct Key {
     hash: u64,
@@ -140,8 +147,8 @@ impl Key {
         Key { hash: self.hash ^ u64::from(self.port), ..self }
     }
 
-    /// Notes how many messages the device has sent before. A fast one runs through all ids, and then repeats its bytes.
-    pub fn after(self, messages: u32) -> Key {
+    /// Records the device's count of earlier messages. A fast device uses all ids, and then repeats identical datagrams.
+    pub fn with_message_count(self, messages: u32) -> Key {
         Key { round: messages / ROUND_MESSAGES, ..self }
     }
 }
@@ -153,7 +160,7 @@ impl PartialEq for Key {
 }
 
 #[derive(Clone, Copy)]
-struct Entry {
+struct SeenMessage {
     hash: u64,
     tick: u32,
     port: u16,
@@ -161,14 +168,14 @@ struct Entry {
     code: u8,
 }
 
-impl Entry {
+impl SeenMessage {
     fn age_ms(&self, now: Now) -> u64 {
-        tick(now).wrapping_sub(self.tick).into()
+        wrapping_millis(now).wrapping_sub(self.tick).into()
     }
 }
 
-/// Milliseconds that wrap after 49 days, long after the sweep has removed an entry.
-fn tick(now: Now) -> u32 {
+/// The time in milliseconds as 32 bits. The value wraps after 49 days, long after the sweep has removed an entry.
+fn wrapping_millis(now: Now) -> u32 {
     now.0 as u32
 }
 
@@ -180,7 +187,7 @@ mod tests {
     fn a_duplicate_has_the_same_bytes_and_host_and_comes_in_time() {
         let mut memory = Duplicates::new(Seed([1; 16]));
         let key = |address: &str, datagram| memory.key(&Peer::plain(address.parse().unwrap(), 0), datagram);
-        let [first, moved, stranger, other] = [
+        let [first, moved, unverified, other] = [
             key("10.0.0.1:1", b"a"),
             key("10.0.0.1:2", b"a"),
             key("10.0.0.2:1", b"a"),
@@ -188,11 +195,14 @@ mod tests {
         ];
         memory.remember(first, 7, Now(0));
         assert_eq!(
-            [first, moved, stranger, other].map(|key| memory.find(key, Now(45_000))),
+            [first, moved, unverified, other].map(|key| memory.find(key, Now(45_000))),
             [Some(7), Some(7), None, None]
         );
         assert_eq!([first, moved].map(|key| memory.find(key, Now(247_000))), [Some(7), None]);
-        assert_eq!([20_000, 65_535].map(|count| memory.find(first.after(count), Now(9))), [Some(7), None]);
+        assert_eq!(
+            [20_000, 65_535].map(|count| memory.find(first.with_message_count(count), Now(9))),
+            [Some(7), None]
+        );
         while let Some(at) = memory.wake_at() {
             memory.expire(at);
         }

@@ -7,7 +7,8 @@ pub use coap_lite::{CoapOption, MessageType as Kind};
 use super::block::Block;
 use super::code;
 
-/// Each option takes a list node, so a message with thousands of empty ones would be far larger than its datagram.
+/// Maximum number of options. Each takes a list node, so thousands of empty options would need far more memory than their
+/// datagram.
 const OPTIONS_MAX: usize = 512;
 
 /// A request, a response, or an empty ACK or RST.
@@ -18,7 +19,7 @@ pub struct Message {
     packet: Packet,
 }
 
-/// The answer to a datagram that must not be processed, if it gets one. It is never longer than that datagram.
+/// A rejected datagram, with the answer to send, if any. The answer is never longer than the datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal(pub Option<Vec<u8>>);
 
@@ -50,7 +51,7 @@ impl Message {
         if !fits_kind || packet.options().map(|(_, values)| values.len()).sum::<usize>() > OPTIONS_MAX {
             return Err(reject());
         }
-        // The library accepts a payload marker without a payload, which is the sign of a cut datagram.
+        // `coap-lite` accepts a payload marker without a payload, but that indicates a truncated datagram.
         if packet.payload.is_empty()
             && datagram.ends_with(&[0xFF])
             && packet.to_bytes_with_limit(datagram.len() - 1).is_ok()
@@ -67,8 +68,8 @@ impl Message {
         }
     }
 
-    /// Reads a datagram like [`Message::parse`], but forgives two format errors of firmware that 4.4 accepts: a token in an empty
-    /// ACK or RST, and a payload marker at the end of a message that needs no payload.
+    /// Reads a datagram like [`Message::parse`], but tolerates two firmware errors that EMQ X 4.4 accepts: a token in an
+    /// empty ACK or RST, and a payload marker at the end of a message that needs no payload.
     pub fn parse_leniently(datagram: &[u8]) -> Result<Message, Refusal> {
         Message::parse(datagram).or_else(|refusal| match *datagram {
             [first @ (0x60..=0x68 | 0x70..=0x78), code::EMPTY, high, low, ref rest @ ..]
@@ -83,15 +84,16 @@ impl Message {
         })
     }
 
-    /// Returns whether the loss of the payload would publish a false value.
+    /// Returns whether the message needs a payload: if that were cut off, the gateway would publish a wrong value.
     fn needs_payload(&self) -> bool {
         match self.header.code {
             code::PUT | code::CONTENT => true,
-            // Only the update of an LwM2M registration does without one.
+            // The only POST that needs no payload is the update of an LwM2M registration.
             code::POST => {
-                let segments = self.values(CoapOption::UriPath).flat_map(|it| it.split(|byte| *byte == b'/'));
-                self.format().is_some()
-                    || self.block(CoapOption::Block1).is_some()
+                let segments =
+                    self.option_values(CoapOption::UriPath).flat_map(|it| it.split(|byte| *byte == b'/'));
+                self.content_format().is_some()
+                    || self.block_option(CoapOption::Block1).is_some()
                     || segments.filter(|it| !it.is_empty()).count() < 2
             }
             _ => false,
@@ -104,7 +106,7 @@ impl Message {
             let bytes_max = match CoapOption::from(number) {
                 CoapOption::UriPath | CoapOption::UriQuery | CoapOption::IfMatch => return None,
                 CoapOption::ProxyUri | CoapOption::ProxyScheme => return Some(code::NO_PROXY),
-                option @ (CoapOption::Block1 | CoapOption::Block2) if self.block(option).is_none() => {
+                option @ (CoapOption::Block1 | CoapOption::Block2) if self.block_option(option).is_none() => {
                     return Some(code::BAD_REQUEST);
                 }
                 CoapOption::Block1 | CoapOption::Block2 => 3,
@@ -129,33 +131,33 @@ impl Message {
     }
 
     /// The values of an option, in their order.
-    pub fn values(&self, option: CoapOption) -> impl Iterator<Item = &[u8]> {
+    pub fn option_values(&self, option: CoapOption) -> impl Iterator<Item = &[u8]> {
         self.packet.get_option(option).into_iter().flatten().map(Vec::as_slice)
     }
 
-    /// The values of an option, unless one is not UTF-8.
-    pub fn texts(&self, option: CoapOption) -> Option<Vec<&str>> {
-        self.values(option).map(|value| str::from_utf8(value).ok()).collect()
+    /// The values of an option as text; `None` if any value is not UTF-8.
+    pub fn option_texts(&self, option: CoapOption) -> Option<Vec<&str>> {
+        self.option_values(option).map(|value| str::from_utf8(value).ok()).collect()
     }
 
-    /// The first value of a numeric option. One that is too long counts as absent (§5.4.3).
-    pub fn number(&self, option: CoapOption) -> Option<u32> {
+    /// The first value of a numeric option. A value that is too long counts as absent (§5.4.3).
+    pub fn option_number(&self, option: CoapOption) -> Option<u32> {
         let value = self.packet.get_first_option(option).filter(|value| value.len() <= 4)?;
         Some(value.iter().fold(0, |number, &byte| (number << 8) | u32::from(byte)))
     }
 
     /// The Content-Format option.
-    pub fn format(&self) -> Option<u16> {
-        self.number(CoapOption::ContentFormat)?.try_into().ok()
+    pub fn content_format(&self) -> Option<u16> {
+        self.option_number(CoapOption::ContentFormat)?.try_into().ok()
     }
 
     /// The Block1 or Block2 option.
-    pub fn block(&self, option: CoapOption) -> Option<Block> {
-        Block::decode(self.number(option)?)
+    pub fn block_option(&self, option: CoapOption) -> Option<Block> {
+        Block::decode(self.option_number(option)?)
     }
 
     /// Adds a value to an option. A value that does not fit a datagram makes the message too long to be sent.
-    pub fn with(mut self, option: CoapOption, value: &[u8]) -> Message {
+    pub fn with_option(mut self, option: CoapOption, value: &[u8]) -> Message {
         self.packet.add_option(option, value.to_vec());
         self
     }
@@ -163,7 +165,7 @@ impl Message {
     /// Adds a numeric option, unless it is `None`.
     pub fn with_number(self, option: CoapOption, number: impl Into<Option<u32>>) -> Message {
         let Some(number) = number.into() else { return self };
-        self.with(option, number.to_be_bytes().split_at(number.leading_zeros() as usize / 8).1)
+        self.with_option(option, number.to_be_bytes().split_at(number.leading_zeros() as usize / 8).1)
     }
 
     /// Adds a Block1 or Block2 option, unless it is `None`.
@@ -193,7 +195,7 @@ impl Message {
 pub struct Header {
     /// CON, NON, ACK or RST.
     pub kind: Kind,
-    /// See [`code`].
+    /// The method or response code. See [`code`].
     pub code: u8,
     /// Matches an ACK or RST with its message.
     pub id: u16,
@@ -202,7 +204,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// The response to this request, with the same id: piggybacked for a CON, else a NON.
+    /// Creates the response to this request, with the same id: a piggybacked ACK for a CON, and otherwise a NON.
     pub fn response(self, code: u8) -> Message {
         let kind = if self.kind == Kind::Confirmable { Kind::Acknowledgement } else { Kind::NonConfirmable };
         Message::new(Header { kind, code, ..self })
@@ -224,7 +226,7 @@ impl Token {
         Some(Token { length: token.len().try_into().ok()?, bytes })
     }
 
-    /// The token as it stands in a datagram.
+    /// The bytes of the token, as they appear in a datagram.
     pub fn as_bytes(&self) -> &[u8] {
         self.bytes.split_at(self.length.into()).0
     }
@@ -238,20 +240,20 @@ impl From<[u8; 8]> for Token {
 
 /// An empty ACK.
 pub fn ack(id: u16) -> [u8; 4] {
-    empty(0x60, id)
+    empty_message(0x60, id)
 }
 
-/// An RST.
+/// An empty Reset (RST) message.
 pub fn reset(id: u16) -> [u8; 4] {
-    empty(0x70, id)
+    empty_message(0x70, id)
 }
 
 /// An empty CON, which a live peer answers with RST (§4.3).
 pub fn ping(id: u16) -> [u8; 4] {
-    empty(0x40, id)
+    empty_message(0x40, id)
 }
 
-fn empty(first: u8, id: u16) -> [u8; 4] {
+fn empty_message(first: u8, id: u16) -> [u8; 4] {
     let [high, low] = id.to_be_bytes();
     [first, code::EMPTY, high, low]
 }
@@ -324,7 +326,7 @@ mod tests {
             .with_number(CoapOption::ContentFormat, 0);
         let read = Message::parse(&message.with_payload(&[9; 60_000]).encode()).unwrap();
         assert_eq!(
-            (read.header, read.block(CoapOption::Block1), read.format()),
+            (read.header, read.block_option(CoapOption::Block1), read.content_format()),
             (header, Some(block), Some(0))
         );
         assert_eq!(read.payload(), [9; 60_000]);

@@ -4,15 +4,15 @@ use mqtt::Now;
 
 use crate::seed::Random;
 
-/// The longest time from the first copy of a message to the last.
+/// The longest time from the first transmission of a message to its last retransmission.
 pub const TRANSMIT_SPAN_MS: u64 = 45_000;
-/// The longest time from the first copy of a message until its sender gives up.
+/// The longest time from the first transmission of a message until its sender gives up.
 pub const TRANSMIT_WAIT_MS: u64 = 93_000;
 /// The time for which a message id stays in use.
 pub const EXCHANGE_LIFETIME_MS: u64 = 247_000;
 const REPEATS_MAX: u8 = 4;
 
-/// A CON that waits for its ACK or RST. The owner sends the first copy.
+/// A confirmable message that waits for its ACK or RST. The caller makes the first transmission.
 #[derive(Debug)]
 pub struct Retransmission {
     datagram: Vec<u8>,
@@ -21,21 +21,21 @@ pub struct Retransmission {
     repeats: u8,
 }
 
-/// The duty of the owner of a [`Retransmission`].
+/// The action that the owner of a [`Retransmission`] must take now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum RetransmitAction {
     /// Nothing is due.
     Wait,
     /// Send the datagram again.
     Send,
-    /// Five copies have had no answer.
+    /// Five transmissions have had no answer.
     GiveUp,
 }
 
 impl Retransmission {
     /// Starts the first wait, of 2 to 3 seconds.
     pub fn new(datagram: Vec<u8>, now: Now, random: &mut Random) -> Retransmission {
-        let wait_ms = 2000 + random.number() % 1000;
+        let wait_ms = 2000 + random.next_u64() % 1000;
         Retransmission { datagram, due: now.plus(wait_ms), wait_ms, repeats: 0 }
     }
 
@@ -50,21 +50,21 @@ impl Retransmission {
     }
 
     /// The time for the next call of [`Retransmission::poll`].
-    pub fn due(&self) -> Now {
+    pub fn due_at(&self) -> Now {
         self.due
     }
 
     /// Advances the back-off if its time has come.
-    pub fn poll(&mut self, now: Now) -> Step {
+    pub fn poll(&mut self, now: Now) -> RetransmitAction {
         if now < self.due {
-            return Step::Wait;
+            return RetransmitAction::Wait;
         }
         if self.repeats == REPEATS_MAX {
-            return Step::GiveUp;
+            return RetransmitAction::GiveUp;
         }
         self.repeats += 1;
         self.wait_ms *= 2;
         self.due = now.plus(self.wait_ms);
-        Step::Send
+        RetransmitAction::Send
     }
 }

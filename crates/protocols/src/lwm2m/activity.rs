@@ -6,26 +6,27 @@ use config::gateways::UpdateCondition;
 use mqtt::{Now, Reason};
 
 use super::inflight::Inflight;
-use super::queue::Queue;
-use super::receipts::{Receipts, Reply};
-use super::registration::{LINKS_BYTES_MAX, Refused, Registration};
-use super::topics::Topic;
-use super::turn::{Contact, Phase, Turn};
+use super::queue::CommandQueue;
+use super::receipts::{ReplyTarget, UnconfirmedUplinks};
+use super::registration::{LINKS_BYTES_MAX, Registration, RequestRefusal};
+use super::topics::DeviceTopic;
+use super::turn::{ContactLevel, DeviceEnvironment, RegistrationPhase};
 use super::uplink;
-use crate::coap::block::Assembly;
+use crate::coap::block::BlockAssembly;
 use crate::coap::code;
 use crate::coap::message::{CoapOption, Kind, Message};
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
-use crate::session::{End, SessionId};
+use crate::session::{EndReason, SessionId};
 
 /// The work in progress of a device.
 #[derive(Default)]
-pub struct Activity {
-    pub queue: Queue,
-    pub receipts: Receipts,
-    /// The latest login with the same name. It inherits the queue if it takes over.
+pub struct DeviceActivity {
+    pub queue: CommandQueue,
+    pub receipts: UnconfirmedUplinks,
+    /// The latest login with the same endpoint name. That session inherits the command queue if it takes over.
     pub successor: Option<SessionId>,
-    /// The mount point of the registration whose queue it has inherited, until its own is known.
+    /// The mount point of the earlier registration whose queue the device has inherited. Kept until its own mount point is
+    /// known.
     pub inherited_mount: Option<Box<str>>,
     pub inflight: Inflight,
     upload: Option<Box<Upload>>,
@@ -33,7 +34,7 @@ pub struct Activity {
 
 /// A request of a device.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Operation {
+pub enum DeviceRequestKind {
     Register,
     Update,
     Deregister,
@@ -42,45 +43,50 @@ pub enum Operation {
 
 /// The body of a request that comes in blocks.
 struct Upload {
-    operation: Operation,
-    body: Assembly,
+    operation: DeviceRequestKind,
+    body: BlockAssembly,
     until: Now,
 }
 
-impl Activity {
+impl DeviceActivity {
     /// Handles a request that is no duplicate.
     pub fn receive_request(
         &mut self,
-        operation: Operation,
+        operation: DeviceRequestKind,
         request: &Message,
-        reply: Reply,
-        turn: &mut Turn,
+        reply: ReplyTarget,
+        turn: &mut DeviceEnvironment,
     ) {
         if !self.receipts.has_capacity(turn)
-            || (operation != Operation::Send && turn.shared.storage.is_busy())
+            || (operation != DeviceRequestKind::Send && turn.shared.storage.is_busy())
         {
-            // The next copy of a confirmable request may find capacity.
+            // A confirmable request is ignored, because there may be capacity when the device retransmits it.
             if request.header.kind == Kind::NonConfirmable {
                 reply.send(code::UNAVAILABLE, turn);
             }
             return;
         }
         turn.endpoint.messages = turn.endpoint.messages.wrapping_add(1);
-        match self.serve(operation, request, reply, turn) {
-            Ok(()) => turn.follow(&reply.to),
+        match self.serve_request(operation, request, reply, turn) {
+            Ok(()) => turn.update_address(&reply.to),
             Err((code, cause)) => {
                 turn.shared.log_refusal(cause, &turn.endpoint.name, &reply.to, turn.now);
                 reply.send(code, turn);
-                self.note_reply(code, turn);
+                self.update_after_reply(code, turn);
             }
         }
     }
 
     /// Handles an ACK, a reset or a response that is no duplicate. Returns false if nothing awaits it.
-    pub fn receive_response(&mut self, message: &Message, reply: Reply, turn: &mut Turn) -> bool {
+    pub fn receive_response(
+        &mut self,
+        message: &Message,
+        reply: ReplyTarget,
+        turn: &mut DeviceEnvironment,
+    ) -> bool {
         let Some(found) = self.inflight.find(message) else { return false };
         if !self.receipts.has_capacity(turn) {
-            // Retransmission brings each other kind of message again.
+            // Only a NON is lost for good. Retransmission brings every other kind of message again.
             if message.header.kind == Kind::NonConfirmable {
                 turn.drop_uplink("the device sends faster than the broker accepts");
             }
@@ -88,40 +94,40 @@ impl Activity {
         }
         turn.endpoint.messages = turn.endpoint.messages.wrapping_add(1);
         if let Some(uplink) = self.inflight.receive(found, message, reply, turn) {
-            let topic = if uplink.is_notification() { Topic::Notify } else { Topic::Response };
+            let topic = if uplink.is_notification() { DeviceTopic::Notify } else { DeviceTopic::Response };
             self.receipts.publish(topic, uplink.json, reply, turn);
         }
         if !reply.is_expected() {
-            self.queue.wake(turn);
+            self.queue.release_on_contact(turn);
         }
         true
     }
 
-    /// Handles the broker's verdict on an uplink.
-    pub fn settle(&mut self, packet_id: u16, reason: Reason, turn: &mut Turn) {
-        if let Some(code) = self.receipts.settle(packet_id, reason, turn) {
-            self.note_reply(code, turn);
+    /// Handles the broker's acknowledgement or refusal of an uplink message.
+    pub fn handle_broker_ack(&mut self, packet_id: u16, reason: Reason, turn: &mut DeviceEnvironment) {
+        if let Some(code) = self.receipts.handle_broker_ack(packet_id, reason, turn) {
+            self.update_after_reply(code, turn);
         }
     }
 
-    pub fn expire(&mut self, turn: &mut Turn) {
+    pub fn expire(&mut self, turn: &mut DeviceEnvironment) {
         if turn.endpoint.expires_at <= turn.now {
-            turn.shared.storage.note_expiry(turn.session, &turn.endpoint.name);
-            turn.endpoint.phase = Phase::Ended(End::TimedOut);
+            turn.shared.storage.remove_expired_record(turn.session, &turn.endpoint.name);
+            turn.endpoint.phase = RegistrationPhase::Ended(EndReason::TimedOut);
             return;
         }
         self.upload.take_if(|upload| upload.until <= turn.now);
         self.receipts.expire(turn);
         if self.inflight.expire(turn) {
-            // Somebody else may have the address by now.
-            turn.endpoint.contact = turn.endpoint.contact.min(Contact::Heard);
-            self.queue.pause(turn);
+            // The device has not answered, so its address may belong to somebody else by now.
+            turn.endpoint.contact = turn.endpoint.contact.min(ContactLevel::Heard);
+            self.queue.handle_silent_device(turn);
         }
     }
 
-    /// Ends a turn: sends the commands that are due, and returns the time for [`Activity::expire`].
-    pub fn advance(&mut self, turn: &mut Turn) -> Now {
-        self.inflight.resume(turn);
+    /// Runs after each input: sends the commands that are due, and returns the time for [`DeviceActivity::expire`].
+    pub fn send_due_commands(&mut self, turn: &mut DeviceEnvironment) -> Now {
+        self.inflight.send_deferred_request(turn);
         let next_command = self.queue.dispatch(&mut self.inflight, turn);
         let times = [
             next_command,
@@ -133,42 +139,46 @@ impl Activity {
     }
 
     /// Frees empty lists, and returns the bytes in use; 0 if the device is idle.
-    pub fn trim(&mut self) -> usize {
+    pub fn shrink_and_count_bytes(&mut self) -> usize {
         let upload_bytes = self.upload.as_ref().map_or(0, |upload| upload.body.bytes());
-        self.queue.trim() + self.inflight.trim() + self.receipts.trim() + upload_bytes
+        self.queue.shrink_and_count_bytes()
+            + self.inflight.shrink_and_count_bytes()
+            + self.receipts.shrink_and_count_bytes()
+            + upload_bytes
     }
 
     /// Reports the unfinished work at the end of the registration, and returns its memory to the gateway.
-    pub fn abandon(&mut self, turn: &mut Turn) {
+    pub fn abandon(&mut self, turn: &mut DeviceEnvironment) {
         self.inflight.abandon(turn);
         self.queue.abandon(turn);
         self.receipts.abandon(turn);
         turn.shared.registrations.replace(&mut turn.endpoint.registration, Registration::default());
-        turn.hold(0);
+        turn.set_memory_used(0);
     }
 
-    /// Commands are released only here, because a device expects its reply first.
-    fn note_reply(&mut self, code: u8, turn: &mut Turn) {
+    /// Updates the device's state after a reply. Queued commands are released only here, as a device expects its reply
+    /// first.
+    fn update_after_reply(&mut self, code: u8, turn: &mut DeviceEnvironment) {
         if code == code::CREATED {
             self.queue.begin_auto_observe(turn);
-            turn.endpoint.phase = Phase::Registered;
+            turn.endpoint.phase = RegistrationPhase::Registered;
         }
         if code::is_success(code) {
-            self.queue.wake(turn);
-        } else if turn.endpoint.phase == Phase::Admitted {
-            turn.shared.storage.note_removal();
-            turn.endpoint.phase = Phase::Ended(End::ProtocolError);
+            self.queue.release_on_contact(turn);
+        } else if turn.endpoint.phase == RegistrationPhase::Admitted {
+            turn.shared.storage.schedule_removal();
+            turn.endpoint.phase = RegistrationPhase::Ended(EndReason::ProtocolError);
         }
     }
 
-    fn serve(
+    fn serve_request(
         &mut self,
-        operation: Operation,
+        operation: DeviceRequestKind,
         request: &Message,
-        reply: Reply,
-        turn: &mut Turn,
-    ) -> Result<(), Refused> {
-        let joined = self.join(operation, request, turn);
+        reply: ReplyTarget,
+        turn: &mut DeviceEnvironment,
+    ) -> Result<(), RequestRefusal> {
+        let joined = self.assemble_body(operation, request, turn);
         let Some(body) =
             joined.map_err(|code| (code, "a block is missing or cut, or the body is too long"))?
         else {
@@ -177,68 +187,73 @@ impl Activity {
         };
         let settings = &turn.shared.settings;
         let (registration, report) = match operation {
-            Operation::Register => (
+            DeviceRequestKind::Register => (
                 Registration::default().updated(request, &body, settings)?,
-                Some((Topic::Register, "register")),
+                Some((DeviceTopic::Register, "register")),
             ),
-            Operation::Update => {
+            DeviceRequestKind::Update => {
                 let is_reported =
                     !body.is_empty() || settings.update_msg_publish_condition == UpdateCondition::Always;
                 (
                     turn.endpoint.registration.updated(request, &body, settings)?,
-                    is_reported.then_some((Topic::Update, "update")),
+                    is_reported.then_some((DeviceTopic::Update, "update")),
                 )
             }
-            Operation::Deregister => {
-                turn.shared.storage.note_removal();
+            DeviceRequestKind::Deregister => {
+                turn.shared.storage.schedule_removal();
                 reply.send(code::DELETED, turn);
-                turn.endpoint.phase = Phase::Ended(End::Normal);
+                turn.endpoint.phase = RegistrationPhase::Ended(EndReason::Normal);
                 return Ok(());
             }
-            Operation::Send => {
-                let uplink =
-                    uplink::send(request.format(), &body, &turn.shared.objects, turn.uplink_bytes_max())
-                        .map_err(|code| (code, "the body of a Send is not SenML, or is too long"))?;
-                self.receipts.publish(Topic::Notify, uplink.json, reply, turn);
+            DeviceRequestKind::Send => {
+                let uplink = uplink::from_send_request(
+                    request.content_format(),
+                    &body,
+                    &turn.shared.objects,
+                    turn.uplink_bytes_max(),
+                )
+                .map_err(|code| (code, "the body of a Send is not SenML, or is too long"))?;
+                self.receipts.publish(DeviceTopic::Notify, uplink.json, reply, turn);
                 return Ok(());
             }
         };
-        let report =
-            report.map(|(topic, msg_type)| (topic, registration.uplink(msg_type, &turn.endpoint.name)));
+        let report = report
+            .map(|(topic, msg_type)| (topic, registration.encode_uplink(msg_type, &turn.endpoint.name)));
         if report.as_ref().is_some_and(|(_, json)| json.len() > turn.uplink_bytes_max()) {
             return Err((code::TOO_LARGE, "its uplink exceeds max_packet_size"));
         }
         if !turn.shared.registrations.has_capacity(&registration) {
             return Err((code::UNAVAILABLE, "the gateway holds too many long object lists"));
         }
-        turn.endpoint.expires_at = turn.now.plus(registration.patience_ms());
-        if operation == Operation::Update {
-            turn.shared.storage.note_change();
+        turn.endpoint.expires_at = turn.now.plus(registration.lifetime_with_grace_ms());
+        if operation == DeviceRequestKind::Update {
+            turn.shared.storage.schedule_write();
         }
         turn.shared.registrations.replace(&mut turn.endpoint.registration, registration);
         if let Some((topic, json)) = report {
             self.receipts.publish(topic, json, reply, turn);
         } else {
             reply.send(code::CHANGED, turn);
-            self.note_reply(code::CHANGED, turn);
+            self.update_after_reply(code::CHANGED, turn);
         }
         Ok(())
     }
 
     /// Returns the body of a request once it is complete.
-    fn join<'a>(
+    fn assemble_body<'a>(
         &mut self,
-        operation: Operation,
+        operation: DeviceRequestKind,
         request: &'a Message,
-        turn: &Turn,
+        turn: &DeviceEnvironment,
     ) -> Result<Option<Cow<'a, [u8]>>, u8> {
         let payload = request.payload();
-        let Some(block) = request.block(CoapOption::Block1) else { return Ok(Some(payload.into())) };
+        let Some(block) = request.block_option(CoapOption::Block1) else { return Ok(Some(payload.into())) };
         let mut body =
             self.upload.take_if(|it| it.operation == operation).map(|it| it.body).unwrap_or_default();
-        let bytes_max = if operation == Operation::Send { turn.uplink_bytes_max() } else { LINKS_BYTES_MAX };
-        if request.number(CoapOption::Size1).is_some_and(|bytes| bytes as usize > bytes_max)
-            || !turn.may_hold(payload.len())
+        let bytes_max =
+            if operation == DeviceRequestKind::Send { turn.uplink_bytes_max() } else { LINKS_BYTES_MAX };
+        if request.option_number(CoapOption::Size1).is_some_and(|bytes| bytes as usize > bytes_max)
+            || !turn.has_memory_for(payload.len())
         {
             return Err(code::TOO_LARGE);
         }

@@ -1,4 +1,5 @@
-//! The devices of the gateway by session, endpoint name and address. The indexes hold only numbers, which keeps an idle device small.
+//! The gateway's devices by session, endpoint name and address. The indexes hold only session ids, to keep idle devices
+//! small.
 
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
@@ -6,18 +7,18 @@ use std::hash::BuildHasher;
 use hashbrown::HashTable;
 use slab::Slab;
 
-use super::activity::Activity;
-use super::store::tag_of;
+use super::activity::DeviceActivity;
+use super::store::name_tag;
 use super::turn::Endpoint;
 use crate::coap::message::Token;
 use crate::datagram::Peer;
 use crate::seed::Seed;
 use crate::session::SessionId;
 
-/// A device enters the indexes after its login.
+/// All devices of the gateway. A device enters the indexes by name and by address after its login.
 pub struct Devices {
     slots: Slab<Device>,
-    /// By the tag of the name, so that a token finds its device too.
+    /// Keyed by the tag (32-bit hash) of the endpoint name. Tokens contain the tag, so a token also finds its device.
     by_name: HashTable<SessionId>,
     logging_in: BTreeSet<(u32, SessionId)>,
     by_address: HashTable<SessionId>,
@@ -26,7 +27,7 @@ pub struct Devices {
 
 pub struct Device {
     pub endpoint: Endpoint,
-    pub activity: Option<Box<Activity>>,
+    pub activity: Option<Box<DeviceActivity>>,
 }
 
 const _: () = assert!(size_of::<Device>() <= 152, "each idle device takes this size");
@@ -43,7 +44,7 @@ impl Devices {
     }
 
     pub fn insert(&mut self, endpoint: Endpoint) -> SessionId {
-        let tag = tag_of(&endpoint.name);
+        let tag = name_tag(&endpoint.name);
         let session = SessionId(self.slots.insert(Device { endpoint, activity: None }) as u32);
         self.logging_in.insert((tag, session));
         session
@@ -52,9 +53,9 @@ impl Devices {
     /// Removes a device that owns no address.
     pub fn remove(&mut self, session: SessionId) {
         let Device { endpoint, .. } = self.slots.remove(session.0 as usize);
-        let tag = tag_of(&endpoint.name);
+        let tag = name_tag(&endpoint.name);
         self.logging_in.remove(&(tag, session));
-        unlist(&mut self.by_name, self.seed.hash_one(tag), session);
+        remove_from_index(&mut self.by_name, self.seed.hash_one(tag), session);
         if self.slots.is_empty() {
             *self = Devices::new(self.seed);
         }
@@ -68,58 +69,58 @@ impl Devices {
         self.slots.get(session.0 as usize).map(|device| &device.endpoint)
     }
 
-    /// The endpoints with the numbers of their sessions, from the number `first` on.
+    /// The endpoints with their session numbers, starting at the number `first`.
     pub fn endpoints(&self, first: usize) -> impl Iterator<Item = (usize, &Endpoint)> {
         (first..self.slots.capacity()).filter_map(|number| Some((number, &self.slots.get(number)?.endpoint)))
     }
 
-    pub fn named(&self, name: &str) -> Option<SessionId> {
+    pub fn find_by_name(&self, name: &str) -> Option<SessionId> {
         self.by_name
-            .find(self.seed.hash_one(tag_of(name)), |it| *self.slots[it.0 as usize].endpoint.name == *name)
+            .find(self.seed.hash_one(name_tag(name)), |it| *self.slots[it.0 as usize].endpoint.name == *name)
             .copied()
     }
 
     /// Returns a device that waits for its login under this name.
-    pub fn logging_in(&self, name: &str) -> Option<SessionId> {
-        let tag = tag_of(name);
+    pub fn find_logging_in(&self, name: &str) -> Option<SessionId> {
+        let tag = name_tag(name);
         let all = self.logging_in.range((tag, SessionId(0))..=(tag, SessionId(u32::MAX)));
         all.map(|(_, it)| *it).find(|it| *self.slots[it.0 as usize].endpoint.name == *name)
     }
 
-    /// Returns the device that a peer may speak for with a token of this tag. Two names may have the same tag.
-    pub fn tagged(&self, tag: u32, token: Token, from: &Peer) -> Option<SessionId> {
+    /// Returns the device whose name has this tag and which the peer may act for. Two names may have the same tag.
+    pub fn find_by_tag(&self, tag: u32, token: Token, from: &Peer) -> Option<SessionId> {
         let device = |it: &SessionId| &self.slots[it.0 as usize];
         let knows =
             |it: &SessionId| device(it).activity.as_ref().is_some_and(|it| it.inflight.has_token(token));
         let is_fit = |it: &SessionId| {
-            device(it).endpoint.peer.may_move_to(from) && tag_of(&device(it).endpoint.name) == tag
+            device(it).endpoint.peer.may_move_to(from) && name_tag(&device(it).endpoint.name) == tag
         };
         let all = self.by_name.iter_hash(self.seed.hash_one(tag)).copied().filter(is_fit);
         all.reduce(|first, other| if knows(&first) { first } else { other })
     }
 
-    pub fn at(&self, peer: &Peer) -> Option<SessionId> {
+    pub fn find_by_peer(&self, peer: &Peer) -> Option<SessionId> {
         self.by_address
             .find(self.seed.hash_one(peer), |it| self.slots[it.0 as usize].endpoint.peer == *peer)
             .copied()
     }
 
-    /// Lists a device under its name, which no other one may have.
-    pub fn claim_name(&mut self, session: SessionId) {
-        let tag = |it: &SessionId| tag_of(&self.slots[it.0 as usize].endpoint.name);
+    /// Adds a device to the index by name. No other device in that index may have the same name.
+    pub fn index_by_name(&mut self, session: SessionId) {
+        let tag = |it: &SessionId| name_tag(&self.slots[it.0 as usize].endpoint.name);
         self.logging_in.remove(&(tag(&session), session));
         let hash = |it: &SessionId| self.seed.hash_one(tag(it));
         self.by_name.insert_unique(hash(&session), session, hash);
     }
 
     /// Records a change of the address that a device owns. An earlier owner of the new address loses it.
-    pub fn readdress(&mut self, session: SessionId, old: Option<Peer>, new: Option<Peer>) {
+    pub fn change_address(&mut self, session: SessionId, old: Option<Peer>, new: Option<Peer>) {
         if let Some(old) = old {
-            unlist(&mut self.by_address, self.seed.hash_one(old), session);
+            remove_from_index(&mut self.by_address, self.seed.hash_one(old), session);
         }
         let Some(new) = new else { return };
-        if let Some(earlier) = self.at(&new) {
-            unlist(&mut self.by_address, self.seed.hash_one(new), earlier);
+        if let Some(earlier) = self.find_by_peer(&new) {
+            remove_from_index(&mut self.by_address, self.seed.hash_one(new), earlier);
             self.slots[earlier.0 as usize].endpoint.owns_address = false;
         }
         let hash = |it: &SessionId| self.seed.hash_one(self.slots[it.0 as usize].endpoint.peer);
@@ -127,7 +128,7 @@ impl Devices {
     }
 }
 
-fn unlist(index: &mut HashTable<SessionId>, hash: u64, session: SessionId) {
+fn remove_from_index(index: &mut HashTable<SessionId>, hash: u64, session: SessionId) {
     if let Ok(entry) = index.find_entry(hash, |it| *it == session) {
         entry.remove();
     }

@@ -1,7 +1,7 @@
 //! Finds the device of each input, and begins and ends registrations.
 //!
-//! A registration logs in, subscribes to its commands, publishes its uplink and gets 2.01. Each step waits for the one before. The
-//! first block starts the login, so the gateway joins no blocks for a stranger.
+//! A registration logs in, subscribes to its commands, publishes its uplink and gets 2.01. Each step waits for the one
+//! before. The first block starts the login, so the gateway assembles no blocks for an unverified peer.
 
 mod restoration;
 
@@ -11,17 +11,19 @@ use config::gateways::Lwm2m;
 use mqtt::packet::{AckKind, RetainHandling, SubscriptionOptions};
 use mqtt::{Now, QoS, Reason};
 
-use super::activity::{Activity, Operation};
+use super::activity::{DeviceActivity, DeviceRequestKind};
 use super::devices::{Device, Devices};
-use super::logins::Logins;
+use super::logins::PendingLogins;
 use super::objects::Objects;
 use super::path::segments;
-use super::receipts::{PENDING, Reply};
-use super::registration::{Refused, Registration, endpoint_name};
-use super::report::Channel;
+use super::receipts::{PENDING, ReplyTarget};
+use super::registration::{Registration, RequestRefusal, endpoint_name};
+use super::report::RegisteredDevice;
 use super::store::Store;
-use super::topics::Topic;
-use super::turn::{Contact, Endpoint, Phase, Shared, Turn, tag_in};
+use super::topics::DeviceTopic;
+use super::turn::{
+    ContactLevel, DeviceEnvironment, Endpoint, GatewayTables, RegistrationPhase, tag_from_token,
+};
 use super::{identity, saving};
 use crate::coap::code;
 use crate::coap::duplicates::Key;
@@ -29,7 +31,7 @@ use crate::coap::message::{self, CoapOption, Kind, Message, Refusal};
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
 use crate::datagram::{Effects, Machine, Peer};
 use crate::seed::Seed;
-use crate::session::{End, Event, Login, Request, SessionId};
+use crate::session::{EndReason, Event, Login, Request, SessionId};
 use crate::timers::Timers;
 use restoration::Restorations;
 
@@ -38,15 +40,15 @@ const TIMERS_PER_CALL: usize = 256;
 /// An LwM2M server with all its devices.
 pub struct Gateway {
     devices: Devices,
-    logins: Logins,
+    logins: PendingLogins,
     restorations: Restorations,
     timers: Timers,
-    shared: Shared,
+    shared: GatewayTables,
 }
 
-/// The way on for a request.
-enum Route {
-    Device(SessionId, Operation),
+/// The gateway's decision on how to handle a request.
+enum RequestRoute {
+    Device(SessionId, DeviceRequestKind),
     Login,
     Answer(u8),
     Reset,
@@ -59,43 +61,46 @@ impl Machine for Gateway {
                 self.receive_request(from, datagram, &message, now, fx)
             }
             Ok(message) => self.receive_response(from, datagram, &message, now, fx),
-            Err(Refusal(Some(answer))) => fx.answer(&answer),
+            Err(Refusal(Some(answer))) => fx.answer_unverified(&answer),
             Err(Refusal(None)) => {}
         }
     }
 
-    fn note_handshake(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
+    fn handle_handshake(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         self.await_first_message(peer, now, fx);
     }
 
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         let ack = |kind, packet_id| Request::Ack { kind, packet_id };
         match event {
-            Event::Connected { mountpoint, .. } => self.turn(session, now, fx, |_, turn| {
+            Event::Connected { mountpoint, .. } => self.run_device(session, now, fx, |_, turn| {
                 match mountpoint {
                     "" => turn.shared.mounts.remove(&session),
                     _ => turn.shared.mounts.insert(session, mountpoint.into()),
                 };
                 let (packet_id, mut options) = (turn.new_packet_id(), SubscriptionOptions::default());
-                if turn.endpoint.contact == Contact::Restored {
-                    // The device has run the retained commands when it registered.
+                if turn.endpoint.contact == ContactLevel::Restored {
+                    // The device has already run the retained commands, at its original registration.
                     options.retain_handling = RetainHandling::Never;
                 }
-                let filter =
-                    turn.shared.topics.fill(Topic::Command, &turn.endpoint.name, turn.endpoint.first_ip);
+                let filter = turn.shared.topics.render(
+                    DeviceTopic::Command,
+                    &turn.endpoint.name,
+                    turn.endpoint.first_ip,
+                );
                 turn.fx.request(
                     session,
                     Request::Subscribe { packet_id, filter, options, subscription_id: None },
                 );
             }),
             Event::Subscribed { outcome: Ok(_), .. } if self.restorations.contains(session) => {
-                self.admit_restored(session, now, fx)
+                self.complete_restored_login(session, now, fx)
             }
-            Event::Subscribed { outcome: Ok(_), .. } => self.admit(session, now, fx),
+            Event::Subscribed { outcome: Ok(_), .. } => self.complete_login(session, now, fx),
             Event::Subscribed { outcome: Err(reason), .. } => {
-                self.end(
+                self.remove_device(
                     session,
-                    (refusal(reason).0, "the subscription to commands is refused; see the ACL"),
+                    (refusal_for_reason(reason).0, "the subscription to commands is refused; see the ACL"),
                     now,
                     fx,
                 );
@@ -107,19 +112,23 @@ impl Machine for Gateway {
                     QoS::AtLeastOnce => fx.request(session, ack(AckKind::Puback, message.packet_id)),
                     QoS::ExactlyOnce => fx.request(session, ack(AckKind::Pubrec, message.packet_id)),
                 }
-                self.turn(session, now, fx, |activity, turn| activity.queue.push(&message, turn));
+                self.run_device(session, now, fx, |activity, turn| activity.queue.push(&message, turn));
             }
             Event::Ack { kind: AckKind::Pubrel, packet_id, .. } => {
                 fx.request(session, ack(AckKind::Pubcomp, packet_id))
             }
             Event::Ack { packet_id, reason, .. } => {
-                self.turn(session, now, fx, |activity, turn| activity.settle(packet_id, reason, turn));
+                self.run_device(session, now, fx, |activity, turn| {
+                    activity.handle_broker_ack(packet_id, reason, turn)
+                });
             }
             Event::Ended(reason) => {
                 if let Some(heir) = self.activity(session).and_then(|activity| activity.successor) {
-                    self.hand_over(session, heir, now, fx);
+                    self.transfer_queued_commands(session, heir, now, fx);
                 }
-                self.end_with(session, refusal(reason), now, fx, |turn| note_end(reason, turn));
+                self.remove_device_with(session, refusal_for_reason(reason), now, fx, |turn| {
+                    update_record_at_end(reason, turn)
+                });
             }
             Event::Unsubscribed { .. } | Event::Pong | Event::Capacity => {}
         }
@@ -130,16 +139,16 @@ impl Machine for Gateway {
         self.advance_storage(now, fx);
         for _ in 0..TIMERS_PER_CALL {
             let Some(session) = self.timers.pop(now).map(SessionId) else { return };
-            if self.devices.endpoint(session).is_some_and(|it| it.phase == Phase::LoggingIn) {
-                self.end(session, refusal(Reason::ServerBusy), now, fx);
+            if self.devices.endpoint(session).is_some_and(|it| it.phase == RegistrationPhase::LoggingIn) {
+                self.remove_device(session, refusal_for_reason(Reason::ServerBusy), now, fx);
             } else {
-                self.turn(session, now, fx, Activity::expire);
+                self.run_device(session, now, fx, DeviceActivity::expire);
             }
         }
     }
 
     fn wake_at(&self) -> Option<Now> {
-        let Shared { duplicates, storage, .. } = &self.shared;
+        let GatewayTables { duplicates, storage, .. } = &self.shared;
         [self.timers.wake_at(), duplicates.wake_at(), storage.wake_at(), self.restorations.wake_at()]
             .into_iter()
             .flatten()
@@ -150,10 +159,10 @@ impl Machine for Gateway {
 impl Gateway {
     /// A gateway without devices.
     pub fn new(settings: Arc<Lwm2m>, objects: Arc<Objects>, seed: Seed, _: Now) -> Gateway {
-        let shared = Shared::new(settings, objects, seed);
+        let shared = GatewayTables::new(settings, objects, seed);
         Gateway {
             devices: Devices::new(seed),
-            logins: Logins::default(),
+            logins: PendingLogins::default(),
             restorations: Restorations::default(),
             timers: Timers::default(),
             shared,
@@ -167,29 +176,30 @@ impl Gateway {
     }
 
     /// The registered devices with their positions, from the position `first` on.
-    pub fn channels(&self, first: usize) -> impl Iterator<Item = (usize, Channel)> {
-        let channel = |Endpoint { name, peer, registration, .. }: &Endpoint| Channel {
+    pub fn registered_devices(&self, first: usize) -> impl Iterator<Item = (usize, RegisteredDevice)> {
+        let channel = |Endpoint { name, peer, registration, .. }: &Endpoint| RegisteredDevice {
             endpoint: name.to_string(),
             lifetime: registration.lifetime,
             address: peer.address(),
             version: registration.version(),
             objects: registration.objects().map(Into::into).collect(),
         };
-        let registered = self.devices.endpoints(first).filter(|(_, it)| it.phase == Phase::Registered);
+        let registered =
+            self.devices.endpoints(first).filter(|(_, it)| it.phase == RegistrationPhase::Registered);
         registered.map(move |(position, endpoint)| (position, channel(endpoint)))
     }
 
-    /// The uplink that has answered the last such command, if the gateway still has it.
+    /// The uplink message that answered the last command with this type and path, if the gateway still has it.
     pub fn last_answer(&self, endpoint: &str, msg_type: &str, path: &str) -> Option<Vec<u8>> {
         self.shared.last_answers.find((endpoint, msg_type, path)).map(Into::into)
     }
 
-    /// The definitions of objects.
+    /// The definitions of all known LwM2M objects.
     pub fn objects(&self) -> &Arc<Objects> {
         &self.shared.objects
     }
 
-    /// Goes on with restorations, and sends the datagrams whose writes have ended.
+    /// Continues restoring stored registrations, and sends the datagrams that waited for completed writes to the store.
     pub(super) fn advance_storage(&mut self, now: Now, fx: &mut dyn Effects) {
         self.advance_restorations(now, fx);
         self.shared.storage.poll(now, fx);
@@ -203,19 +213,19 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) {
-        let (path, mut sender) = (path(request), self.devices.at(from));
+        let (path, mut sender) = (request_path(request), self.devices.find_by_peer(from));
         if sender.is_none() {
             let name = match (request.header.code, &*path) {
                 (code::POST | code::DELETE, ["rd", name]) => Some((*name).to_owned()),
-                (code::POST, ["dp"]) => self.name_of(from, fx),
+                (code::POST, ["dp"]) => self.endpoint_name_of_peer(from, fx),
                 _ => None,
             };
-            if name.as_ref().is_some_and(|name| self.restore_for(name, from, datagram, now, fx)) {
+            if name.as_ref().is_some_and(|name| self.restore_for_datagram(name, from, datagram, now, fx)) {
                 return;
             }
-            sender = name.filter(|_| path == ["dp"]).and_then(|name| self.unlisted_sender(&name, from));
+            sender = name.filter(|_| path == ["dp"]).and_then(|name| self.find_unindexed_sender(&name, from));
         }
-        let (route, name) = (self.route(from, sender, request), endpoint_name(request));
+        let (route, name) = (self.route_request(from, sender, request), endpoint_name(request));
         let mut key = if path.first() == Some(&"rd") {
             self.registration_key(from, datagram)
         } else {
@@ -223,77 +233,87 @@ impl Gateway {
             let sender = sender.and_then(|it| self.devices.endpoint(it)).map_or("", |it| &it.name);
             self.shared.duplicates.key(from, &[datagram, b"\0", sender.as_bytes()].concat())
         };
-        if let Route::Device(session, _) = route {
-            key = key.after(self.devices.endpoint(session).map_or(0, |it| it.messages));
+        if let RequestRoute::Device(session, _) = route {
+            key = key.with_message_count(self.devices.endpoint(session).map_or(0, |it| it.messages));
         }
-        let reply = Reply::new(from, request, key);
+        let reply = ReplyTarget::new(from, request, key);
         let code = match (route, self.shared.duplicates.find(key, now)) {
-            (Route::Login, _) if self.logins.contains(from) => return,
-            // A repeated 2.01 would be false if the registration has ended since.
-            (Route::Login, known) if known.is_none() || self.devices.named(name).is_none() => {
+            (RequestRoute::Login, _) if self.logins.contains(from) => return,
+            // Repeating the remembered 2.01 would be wrong if the registration has ended since.
+            (RequestRoute::Login, known) if known.is_none() || self.devices.find_by_name(name).is_none() => {
                 let Err((code, cause)) = self.log_in(from, datagram, request, now, fx) else { return };
                 self.shared.log_refusal(cause, name, from, now);
                 code
             }
             (_, Some(PENDING)) => return,
-            // A repeated 2.04 would hide the end of the registration.
-            (Route::Answer(code), Some(code::CHANGED)) => code,
-            (_, Some(code)) | (Route::Answer(code), None) => code,
-            (Route::Device(session, operation), None) => {
-                return self.turn(session, now, fx, |activity, turn| {
+            // Repeating the remembered 2.04 would hide that the registration has ended.
+            (RequestRoute::Answer(code), Some(code::CHANGED)) => code,
+            (_, Some(code)) | (RequestRoute::Answer(code), None) => code,
+            (RequestRoute::Device(session, operation), None) => {
+                return self.run_device(session, now, fx, |activity, turn| {
                     activity.receive_request(operation, request, reply, turn)
                 });
             }
-            (_, None) => return fx.answer(&message::reset(request.header.id)),
+            (_, None) => return fx.answer_unverified(&message::reset(request.header.id)),
         };
-        reply.encode(code, name, |datagram| fx.answer(datagram));
+        reply.encode(code, name, |datagram| fx.answer_unverified(datagram));
     }
 
-    /// A device that restarts may register with the same bytes as before, and the gateway must learn its new port or association.
+    /// The key for duplicate detection. It includes port and association, as a restarted device may register with the same
+    /// bytes.
     fn registration_key(&self, from: &Peer, datagram: &[u8]) -> Key {
         let association = Peer { credential: from.association.map(Into::into), ..*from };
         self.shared.duplicates.key(&association, datagram).bound_to_port()
     }
 
-    /// The codes for requests that LwM2M does not define are those of 4.4.
-    fn route(&self, from: &Peer, sender: Option<SessionId>, request: &Message) -> Route {
+    /// Decides how to handle a request. Requests that LwM2M does not define get the same response codes as in EMQ X 4.4.
+    fn route_request(&self, from: &Peer, sender: Option<SessionId>, request: &Message) -> RequestRoute {
         // A registration as the first message over a new association begins a new session.
         let has_spoken = sender
             .and_then(|it| self.devices.endpoint(it))
-            .is_some_and(|it| it.contact != Contact::Handshake);
+            .is_some_and(|it| it.contact != ContactLevel::Handshake);
         let is_registered = |session: &SessionId| {
-            self.devices.endpoint(*session).is_some_and(|it| it.phase == Phase::Registered)
+            self.devices.endpoint(*session).is_some_and(|it| it.phase == RegistrationPhase::Registered)
         };
-        // An address that belongs to one device cannot speak for another.
+        // An address that belongs to one device must not act for another device.
         let own = |name| {
-            self.devices
-                .named(name)
-                .filter(|&it| sender.map_or_else(|| self.movable(it, from).is_some(), |sender| sender == it))
+            self.devices.find_by_name(name).filter(|&it| {
+                sender.map_or_else(|| self.endpoint_if_movable_to(it, from).is_some(), |sender| sender == it)
+            })
         };
-        let unknown = Route::Answer(if sender.is_some() { code::NOT_FOUND } else { code::FORBIDDEN });
-        match (request.header.code, &*path(request)) {
+        let unknown = RequestRoute::Answer(if sender.is_some() { code::NOT_FOUND } else { code::FORBIDDEN });
+        match (request.header.code, &*request_path(request)) {
             (code::POST, ["rd"]) => {
-                let continues = request.block(CoapOption::Block1).is_some_and(|block| block.number > 0);
+                let continues =
+                    request.block_option(CoapOption::Block1).is_some_and(|block| block.number > 0);
                 match own(endpoint_name(request)) {
-                    Some(session) if continues || has_spoken => Route::Device(session, Operation::Register),
-                    _ if continues => Route::Answer(code::INCOMPLETE),
-                    _ => Route::Login,
+                    Some(session) if continues || has_spoken => {
+                        RequestRoute::Device(session, DeviceRequestKind::Register)
+                    }
+                    _ if continues => RequestRoute::Answer(code::INCOMPLETE),
+                    _ => RequestRoute::Login,
                 }
             }
             (method @ (code::POST | code::DELETE), ["rd", name]) => {
-                let operation = if method == code::POST { Operation::Update } else { Operation::Deregister };
-                own(name).filter(is_registered).map_or(unknown, |session| Route::Device(session, operation))
+                let operation = if method == code::POST {
+                    DeviceRequestKind::Update
+                } else {
+                    DeviceRequestKind::Deregister
+                };
+                own(name)
+                    .filter(is_registered)
+                    .map_or(unknown, |session| RequestRoute::Device(session, operation))
             }
             (code::POST | code::DELETE, ["rd", ..]) => unknown,
-            (code::GET, ["rd", ..]) if request.number(CoapOption::Observe) != Some(0) => {
-                Route::Answer(code::CONTENT)
+            (code::GET, ["rd", ..]) if request.option_number(CoapOption::Observe) != Some(0) => {
+                RequestRoute::Answer(code::CONTENT)
             }
-            (code::PUT, ["rd", ..]) => Route::Answer(code::BAD_REQUEST),
-            (_, ["rd", ..]) => Route::Answer(code::METHOD_NOT_ALLOWED),
-            (code::POST, ["dp"]) => {
-                sender.filter(is_registered).map_or(Route::Reset, |it| Route::Device(it, Operation::Send))
-            }
-            _ => sender.map_or(Route::Reset, |_| unknown),
+            (code::PUT, ["rd", ..]) => RequestRoute::Answer(code::BAD_REQUEST),
+            (_, ["rd", ..]) => RequestRoute::Answer(code::METHOD_NOT_ALLOWED),
+            (code::POST, ["dp"]) => sender
+                .filter(is_registered)
+                .map_or(RequestRoute::Reset, |it| RequestRoute::Device(it, DeviceRequestKind::Send)),
+            _ => sender.map_or(RequestRoute::Reset, |_| unknown),
         }
     }
 
@@ -306,38 +326,43 @@ impl Gateway {
         fx: &mut dyn Effects,
     ) {
         let header = message.header;
-        let session = match tag_in(header.token) {
-            Some(tag) => self.devices.tagged(tag, header.token, from),
-            None => self.devices.at(from).or_else(|| self.unlisted_sender(&self.name_of(from, fx)?, from)),
+        let session = match tag_from_token(header.token) {
+            Some(tag) => self.devices.find_by_tag(tag, header.token, from),
+            None => self
+                .devices
+                .find_by_peer(from)
+                .or_else(|| self.find_unindexed_sender(&self.endpoint_name_of_peer(from, fx)?, from)),
         };
         if session.is_none()
             && matches!(header.kind, Kind::Confirmable | Kind::NonConfirmable)
             && self
-                .observer(header.token)
-                .is_some_and(|name| self.restore_for(&name, from, datagram, now, fx))
+                .stored_observer_name(header.token)
+                .is_some_and(|name| self.restore_for_datagram(&name, from, datagram, now, fx))
         {
             return;
         }
-        let messages =
-            session.and_then(|session| self.movable(session, from)).map(|endpoint| endpoint.messages);
-        let key = self.shared.duplicates.key(from, datagram).after(messages.unwrap_or(0));
-        let reply = Reply::new(from, message, key);
+        let messages = session
+            .and_then(|session| self.endpoint_if_movable_to(session, from))
+            .map(|endpoint| endpoint.messages);
+        let key = self.shared.duplicates.key(from, datagram).with_message_count(messages.unwrap_or(0));
+        let reply = ReplyTarget::new(from, message, key);
         let mut is_known = true;
         match (messages.and(session), self.shared.duplicates.find(key, now)) {
-            (Some(session), Some(PENDING)) => {
-                self.turn(session, now, fx, |activity, turn| activity.receipts.repeat(reply, turn))
-            }
-            (_, Some(code)) => reply.encode(code, "", |datagram| fx.answer(datagram)),
+            (Some(session), Some(PENDING)) => self.run_device(session, now, fx, |activity, turn| {
+                activity.receipts.handle_retransmission(reply, turn)
+            }),
+            (_, Some(code)) => reply.encode(code, "", |datagram| fx.answer_unverified(datagram)),
             (Some(session), None) => {
-                self.turn(session, now, fx, |activity, turn| {
+                self.run_device(session, now, fx, |activity, turn| {
                     is_known = activity.receive_response(message, reply, turn)
                 });
             }
             (None, None) => is_known = false,
         }
-        // The reset ends a forgotten observation (RFC 7641 §3.6). Nobody answers a reset, so no echo can follow.
+        // The Reset ends an observation that the gateway has forgotten (RFC 7641 §3.6). A Reset is never answered, so no
+        // loop can arise.
         if !is_known && matches!(header.kind, Kind::Confirmable | Kind::NonConfirmable) {
-            fx.answer(&message::reset(header.id));
+            fx.answer_unverified(&message::reset(header.id));
         }
     }
 
@@ -349,87 +374,99 @@ impl Gateway {
         request: &Message,
         now: Now,
         fx: &mut dyn Effects,
-    ) -> Result<(), Refused> {
-        let is_part = request.block(CoapOption::Block1).is_some_and(|block| block.more);
+    ) -> Result<(), RequestRefusal> {
+        let is_part = request.block_option(CoapOption::Block1).is_some_and(|block| block.more);
         let (name, body) = (endpoint_name(request), if is_part { &[] } else { request.payload() });
         let version = Registration::default().updated(request, body, &self.shared.settings)?.version();
-        if !self.shared.topics.admit(name, from.ip, fx.zone()) {
+        if !self.shared.topics.is_valid_endpoint_name(name, from.ip, fx.zone()) {
             return Err((code::BAD_REQUEST, "ep is missing, or is not valid as one topic level"));
         }
-        identity::check(name, from, fx.proof(from).as_ref(), &mut self.shared, now)?;
-        let current = self.devices.named(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
-        identity::check_unproved(name, from, current, &self.shared)?;
+        identity::check_name(name, from, fx.dtls_credential(from).as_ref(), &mut self.shared, now)?;
+        let current =
+            self.devices.find_by_name(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
+        identity::check_without_credential(name, from, current, &self.shared)?;
         if !self.logins.has_capacity(datagram) {
-            return Err(refusal(Reason::ServerBusy));
+            return Err(refusal_for_reason(Reason::ServerBusy));
         }
         let mut endpoint = Endpoint::new(name, *from, now.plus(EXCHANGE_LIFETIME_MS), &mut self.shared);
-        // A device that repeats an ended registration has restarted its message ids, so its next requests are new too.
-        endpoint.messages = self.shared.duplicates.count_beyond(self.registration_key(from, datagram));
+        // A device that repeats an ended registration has restarted its message ids, so its next requests are no duplicates
+        // either.
+        endpoint.messages = self.shared.duplicates.count_after_id_wrap(self.registration_key(from, datagram));
         let session = self.devices.insert(endpoint);
         if let Err(reason) =
             fx.open(session, from, &Login { client_id: name, version: &version, ..Login::default() })
         {
             self.devices.remove(session);
-            return Err(refusal(reason));
+            return Err(refusal_for_reason(reason));
         }
         self.logins.insert(from, datagram);
-        if let Some(earlier) = self.devices.named(name).and_then(|earlier| self.activity(earlier)) {
+        if let Some(earlier) = self.devices.find_by_name(name).and_then(|earlier| self.activity(earlier)) {
             earlier.successor = Some(session);
         }
         Ok(())
     }
 
-    /// Gives a device its name and its address, and goes on with its registration.
-    fn admit(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
+    /// After the login and the subscription, indexes a device by name and address, and continues with its registration
+    /// request.
+    fn complete_login(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let Some((peer, datagram)) = self.take_login(session) else { return };
-        if let Some(earlier) = self.devices.endpoint(session).and_then(|it| self.devices.named(&it.name)) {
-            self.hand_over(earlier, session, now, fx);
-            self.end(earlier, refusal(Reason::SessionTakenOver), now, fx);
+        if let Some(earlier) =
+            self.devices.endpoint(session).and_then(|it| self.devices.find_by_name(&it.name))
+        {
+            self.transfer_queued_commands(earlier, session, now, fx);
+            self.remove_device(earlier, refusal_for_reason(Reason::SessionTakenOver), now, fx);
         }
-        self.devices.claim_name(session);
-        self.turn(session, now, fx, |activity, turn| {
+        self.devices.index_by_name(session);
+        self.run_device(session, now, fx, |activity, turn| {
             let mount = turn.shared.mounts.get(&session).map_or("", |mount| mount);
             if activity.inherited_mount.take().is_some_and(|earlier| *earlier != *mount) {
                 activity.queue.abandon(turn);
             }
-            turn.endpoint.phase = Phase::Admitted;
-            turn.follow(&peer);
+            turn.endpoint.phase = RegistrationPhase::Admitted;
+            turn.update_address(&peer);
         });
-        // The earlier registration may have answered a copy meanwhile. This one has not.
+        // The earlier registration may have answered a retransmission meanwhile, but the new one must still handle the
+        // request.
         self.shared.duplicates.forget(self.registration_key(&peer, &datagram));
         self.receive(&peer, &datagram, now, fx);
     }
 
     /// Passes unsent commands to a new registration that has the same name, credential and subscription.
-    fn hand_over(&mut self, earlier: SessionId, heir: SessionId, now: Now, fx: &mut dyn Effects) {
+    fn transfer_queued_commands(
+        &mut self,
+        earlier: SessionId,
+        heir: SessionId,
+        now: Now,
+        fx: &mut dyn Effects,
+    ) {
         let [old, new] = [earlier, heir].map(|session| {
             let Endpoint { name, peer, first_ip, .. } = self.devices.endpoint(session)?;
-            let filter = self.shared.topics.fill(Topic::Command, name, *first_ip).to_owned();
+            let filter = self.shared.topics.render(DeviceTopic::Command, name, *first_ip).to_owned();
             Some((name, peer.credential, peer.association.is_some(), filter))
         });
         if old == new
             && let Some(queue) = self.activity(earlier).map(|activity| std::mem::take(&mut activity.queue))
         {
             let mount = self.shared.mounts.get(&earlier).cloned().unwrap_or_default();
-            self.turn(heir, now, fx, |activity, _| {
+            self.run_device(heir, now, fx, |activity, _| {
                 activity.inherited_mount = Some(mount);
                 activity.queue.inherit(queue);
             });
         }
     }
 
-    /// Removes a device. If it still waits for its login, it gets the refusal.
-    fn end(&mut self, session: SessionId, refused: Refused, now: Now, fx: &mut dyn Effects) {
-        self.end_with(session, refused, now, fx, |_| {});
+    /// Removes a device. If the device still waits for its login, it gets the refusal as its response.
+    fn remove_device(&mut self, session: SessionId, refused: RequestRefusal, now: Now, fx: &mut dyn Effects) {
+        self.remove_device_with(session, refused, now, fx, |_| {});
     }
 
-    fn end_with(
+    fn remove_device_with(
         &mut self,
         session: SessionId,
-        (code, cause): Refused,
+        (code, cause): RequestRefusal,
         now: Now,
         fx: &mut dyn Effects,
-        last: impl FnOnce(&mut Turn),
+        last: impl FnOnce(&mut DeviceEnvironment),
     ) {
         if self.restorations.contains(session) {
             self.refuse_restored(session, (code, cause), now, fx);
@@ -439,82 +476,86 @@ impl Gateway {
             self.shared.log_refusal(cause, endpoint_name(&request), &peer, now);
             fx.send(&peer, &request.header.response(code).encode());
         }
-        self.turn(session, now, fx, |_, turn| {
+        self.run_device(session, now, fx, |_, turn| {
             last(turn);
-            turn.endpoint.phase = Phase::Ended(End::Lost);
+            turn.endpoint.phase = RegistrationPhase::Ended(EndReason::Lost);
         });
     }
 
     /// Lets a device handle one input, and then brings its timer, its memory and the indexes up to date.
-    fn turn(
+    fn run_device(
         &mut self,
         session: SessionId,
         now: Now,
         fx: &mut dyn Effects,
-        act: impl FnOnce(&mut Activity, &mut Turn),
+        act: impl FnOnce(&mut DeviceActivity, &mut DeviceEnvironment),
     ) {
         let Some(Device { endpoint, activity: stored }) = self.devices.get_mut(session) else { return };
         let address = |endpoint: &Endpoint| endpoint.owns_address.then_some(endpoint.peer);
         let (old, activity) = (address(endpoint), stored.get_or_insert_default());
-        let turn = &mut Turn { session, endpoint, shared: &mut self.shared, now, fx };
+        let turn = &mut DeviceEnvironment { session, endpoint, shared: &mut self.shared, now, fx };
         act(activity, turn);
-        if let Phase::Ended(end) = turn.endpoint.phase {
-            // A successor may have written the record already.
+        if let RegistrationPhase::Ended(end) = turn.endpoint.phase {
+            // Do not save the address: a newer registration with the same name may have written the record already.
             turn.endpoint.has_moved = false;
-            saving::save(activity, turn);
-            turn.shared.storage.release(session);
+            saving::save_if_changed(activity, turn);
+            turn.shared.storage.forget_session(session);
             activity.abandon(turn);
             turn.fx.close(session, end);
             self.timers.cancel(session.0);
-            self.devices.readdress(session, old, None);
+            self.devices.change_address(session, old, None);
             return self.devices.remove(session);
         }
-        let wake_at = activity.advance(turn);
-        self.timers.wake_by(session.0, saving::save(activity, turn).map_or(wake_at, |at| at.min(wake_at)));
-        let (bytes, new) = (activity.trim(), address(turn.endpoint));
-        turn.hold(bytes);
+        let wake_at = activity.send_due_commands(turn);
+        self.timers.wake_by(
+            session.0,
+            saving::save_if_changed(activity, turn).map_or(wake_at, |at| at.min(wake_at)),
+        );
+        let (bytes, new) = (activity.shrink_and_count_bytes(), address(turn.endpoint));
+        turn.set_memory_used(bytes);
         if bytes == 0 {
             *stored = None;
         }
         if old != new {
-            self.devices.readdress(session, old, new);
+            self.devices.change_address(session, old, new);
         }
     }
 
     fn take_login(&mut self, session: SessionId) -> Option<(Peer, Box<[u8]>)> {
-        let peer = self.devices.endpoint(session).filter(|it| it.phase == Phase::LoggingIn)?.peer;
+        let peer = self.devices.endpoint(session).filter(|it| it.phase == RegistrationPhase::LoggingIn)?.peer;
         Some((peer, self.logins.take(&peer)?))
     }
 
-    /// Returns a device if this peer may speak for it.
-    fn movable(&self, session: SessionId, to: &Peer) -> Option<&Endpoint> {
+    /// Returns the endpoint of a device if its session may move to the peer `to`.
+    fn endpoint_if_movable_to(&self, session: SessionId, to: &Peer) -> Option<&Endpoint> {
         self.devices.endpoint(session).filter(|endpoint| endpoint.peer.may_move_to(to))
     }
 
-    fn activity(&mut self, session: SessionId) -> Option<&mut Activity> {
+    fn activity(&mut self, session: SessionId) -> Option<&mut DeviceActivity> {
         self.devices.get_mut(session)?.activity.as_deref_mut()
     }
 }
 
-/// As in 4.4, a device may send its location in one option, or with empty segments.
-fn path(request: &Message) -> Vec<&str> {
-    request.texts(CoapOption::UriPath).into_iter().flatten().flat_map(segments).collect()
+/// The segments of a request's path. As in EMQ X 4.4, a device may send its location in one option, or with empty segments.
+fn request_path(request: &Message) -> Vec<&str> {
+    request.option_texts(CoapOption::UriPath).into_iter().flatten().flat_map(segments).collect()
 }
 
-/// Decides about the record of a device whose session the broker has ended. It stays unless an operator has ended the session.
-fn note_end(reason: Reason, turn: &mut Turn) {
-    if turn.endpoint.phase != Phase::Registered {
+/// Updates the stored registration after the broker has ended the session. The record is removed if an operator ended it, or
+/// access is denied.
+fn update_record_at_end(reason: Reason, turn: &mut DeviceEnvironment) {
+    if turn.endpoint.phase != RegistrationPhase::Registered {
         return;
     }
-    if reason == Reason::AdministrativeAction || refusal(reason).0 == code::FORBIDDEN {
-        turn.shared.storage.note_removal();
+    if reason == Reason::AdministrativeAction || refusal_for_reason(reason).0 == code::FORBIDDEN {
+        turn.shared.storage.schedule_removal();
     } else if turn.endpoint.has_moved && reason != Reason::SessionTakenOver {
-        turn.shared.storage.note_change();
+        turn.shared.storage.schedule_write();
     }
 }
 
-/// A device takes 4.03 as final, and tries again after 5.03.
-fn refusal(reason: Reason) -> Refused {
+/// The response code and the log text for a refusal. A device treats 4.03 as final, and tries again after 5.03.
+fn refusal_for_reason(reason: Reason) -> RequestRefusal {
     match reason {
         Reason::NotAuthorized | Reason::BadUserNameOrPassword | Reason::Banned | Reason::ClientIdNotValid => {
             (code::FORBIDDEN, "the login is refused")

@@ -3,26 +3,27 @@
 use config::gateways::IdentityCheck;
 use mqtt::Now;
 
-use super::registration::Refused;
-use super::turn::Shared;
+use super::registration::RequestRefusal;
+use super::turn::GatewayTables;
 use crate::coap::code;
-use crate::datagram::{Peer, Proof};
+use crate::datagram::{DtlsCredential, Peer};
 
 const MISMATCH: &str = "ep is not the PSK identity or the common name; see lwm2m.check_identity";
 
-/// Checks a device that has a credential. Its proof is missing if the association has ended meanwhile.
-pub fn check(
+/// Checks that the endpoint name matches the device's DTLS credential. `proof` is `None` if the association has ended
+/// meanwhile.
+pub fn check_name(
     name: &str,
     peer: &Peer,
-    proof: Option<&Proof>,
-    shared: &mut Shared,
+    proof: Option<&DtlsCredential>,
+    shared: &mut GatewayTables,
     now: Now,
-) -> Result<(), Refused> {
+) -> Result<(), RequestRefusal> {
     let identity = proof.map_or("", |proof| &proof.name);
     if peer.credential.is_none() || identity == name {
         return Ok(());
     }
-    match mode(shared) {
+    match effective_check_mode(shared) {
         IdentityCheck::On => Err((code::BAD_REQUEST, MISMATCH)),
         IdentityCheck::Auto => Err((code::UNAVAILABLE, "the node is joining its cluster")),
         IdentityCheck::Off => Ok(()),
@@ -34,16 +35,17 @@ pub fn check(
     }
 }
 
-/// Refuses a device without a credential the name of a registration that has one. `current` is the peer of that on this node.
-pub fn check_unproved(
+/// Stops a device without a credential from taking a name registered with one. `current` is that registration's peer on this
+/// node.
+pub fn check_without_credential(
     name: &str,
     peer: &Peer,
     current: Option<Peer>,
-    shared: &Shared,
-) -> Result<(), Refused> {
-    let holder = || current.or_else(|| Some(shared.storage.named(name)?.1.peer));
+    shared: &GatewayTables,
+) -> Result<(), RequestRefusal> {
+    let holder = || current.or_else(|| Some(shared.storage.find_by_name(name)?.1.peer));
     if peer.credential.is_none()
-        && mode(shared) == IdentityCheck::On
+        && effective_check_mode(shared) == IdentityCheck::On
         && holder().is_some_and(|it| it.credential.is_some())
     {
         return Err((code::FORBIDDEN, "a device with a key or certificate has this name"));
@@ -51,8 +53,9 @@ pub fn check_unproved(
     Ok(())
 }
 
-/// The setting in force. It is `Auto` only while the node cannot tell.
-fn mode(shared: &Shared) -> IdentityCheck {
+/// The effective `lwm2m.check_identity`. It is `Auto` only while the node does not know whether the cluster is a new
+/// installation.
+fn effective_check_mode(shared: &GatewayTables) -> IdentityCheck {
     if shared.settings.check_identity != IdentityCheck::Auto {
         return shared.settings.check_identity;
     }

@@ -7,9 +7,9 @@ use mqtt::Now;
 
 use super::exchange::Exchange;
 use super::observations::Observations;
-use super::order::{Failure, Order};
-use super::receipts::Reply;
-use super::turn::{Contact, Turn};
+use super::order::{CommandFailure, PreparedCommand};
+use super::receipts::ReplyTarget;
+use super::turn::{ContactLevel, DeviceEnvironment};
 use super::uplink::{self, Uplink};
 use crate::coap::code;
 use crate::coap::message::{CoapOption, Kind, Message, Token};
@@ -21,9 +21,9 @@ pub struct Inflight {
     pub observations: Observations,
 }
 
-/// The owner of a response.
+/// The exchange, ping or observation that a response belongs to.
 #[derive(Clone, Copy)]
-pub enum Match {
+pub enum ResponseTarget {
     Exchange(usize),
     /// The ping of an exchange.
     Ping(usize),
@@ -33,13 +33,13 @@ pub enum Match {
 impl Inflight {
     /// Returns whether the next command may start.
     pub fn has_capacity(&self) -> bool {
-        !self.exchanges.iter().any(|it| it.is_outstanding() || it.awaits_turn())
+        !self.exchanges.iter().any(|it| it.is_outstanding() || it.is_deferred())
     }
 
-    /// Goes on with the request that has waited longest for its turn, if the device is free.
-    pub fn resume(&mut self, turn: &mut Turn) {
+    /// Sends the deferred request that has waited longest, if the device is not busy with another request.
+    pub fn send_deferred_request(&mut self, turn: &mut DeviceEnvironment) {
         if !self.is_busy()
-            && let Some(next) = self.exchanges.iter_mut().find(|it| it.awaits_turn())
+            && let Some(next) = self.exchanges.iter_mut().find(|it| it.is_deferred())
         {
             next.send(turn);
         }
@@ -53,80 +53,85 @@ impl Inflight {
         self.observations.contains(token) || self.exchanges.iter().any(|it| it.token == token)
     }
 
-    pub fn start(&mut self, order: Arc<Order>, turn: &mut Turn) {
-        let Some(token) = self.observations.prepare(&order, turn) else {
-            return turn.drop_order(&order, Failure::OBSERVATIONS_FULL);
+    pub fn start(&mut self, order: Arc<PreparedCommand>, turn: &mut DeviceEnvironment) {
+        let Some(token) = self.observations.assign_token(&order, turn) else {
+            return turn.drop_prepared_command(&order, CommandFailure::OBSERVATIONS_FULL);
         };
         let mut exchange = Exchange::new(order, token);
         exchange.start(turn);
         self.exchanges.push(exchange);
     }
 
-    pub fn find(&mut self, message: &Message) -> Option<Match> {
+    pub fn find(&mut self, message: &Message) -> Option<ResponseTarget> {
         let header = message.header;
         if matches!(header.kind, Kind::Acknowledgement | Kind::Reset) {
-            // As in 4.4, an ACK with a code may lack the token too.
+            // As in EMQ X 4.4, an ACK with a response code may also have an empty token.
             let fits = |it: &Exchange| {
-                it.unacknowledged() == Some(header.id) && [it.token, Token::default()].contains(&header.token)
+                it.unacknowledged_id() == Some(header.id)
+                    && [it.token, Token::default()].contains(&header.token)
             };
-            let ping = || self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(Match::Ping);
-            return self.exchanges.iter().position(fits).map(Match::Exchange).or_else(ping);
+            let ping = || {
+                self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(ResponseTarget::Ping)
+            };
+            return self.exchanges.iter().position(fits).map(ResponseTarget::Exchange).or_else(ping);
         }
         let is_observed = self.observations.find(header.token).is_some();
-        // A notification answers no cancellation, and no request whose ACK may still bring the answer.
-        let notifies = is_observed && message.number(CoapOption::Observe).is_some_and(|number| number > 0);
+        // A notification is not the answer to a cancellation, nor to a request whose ACK may still bring the answer.
+        let notifies =
+            is_observed && message.option_number(CoapOption::Observe).is_some_and(|number| number > 0);
         let fits = |it: &Exchange| {
             it.token == header.token
-                && (!notifies || (it.order.command.observes() && it.unacknowledged().is_none()))
+                && (!notifies || (it.order.command.starts_observation() && it.unacknowledged_id().is_none()))
         };
         self.exchanges
             .iter()
             .position(fits)
-            .map(Match::Exchange)
-            .or(is_observed.then_some(Match::Observation))
+            .map(ResponseTarget::Exchange)
+            .or(is_observed.then_some(ResponseTarget::Observation))
     }
 
-    /// Handles a message, and returns its uplink. A message without one gets its reply here.
+    /// Handles a message, and returns the uplink to publish. If there is no uplink, the reply to the device is sent here.
     pub fn receive(
         &mut self,
-        found: Match,
+        found: ResponseTarget,
         message: &Message,
-        reply: Reply,
-        turn: &mut Turn,
+        reply: ReplyTarget,
+        turn: &mut DeviceEnvironment,
     ) -> Option<Uplink> {
         let header = message.header;
-        let number = message.number(CoapOption::Observe).filter(|_| code::is_success(header.code));
-        turn.hear(Contact::Answered);
-        self.exchanges.iter_mut().for_each(|exchange| exchange.refund(turn));
+        let number = message.option_number(CoapOption::Observe).filter(|_| code::is_success(header.code));
+        turn.record_contact(ContactLevel::Answered);
+        self.exchanges.iter_mut().for_each(|exchange| exchange.refund_allowance(turn));
         let (mut exchange, is_late) = match found {
-            Match::Ping(index) => {
+            ResponseTarget::Ping(index) => {
                 self.exchanges[index].receive_pong(turn);
                 return None;
             }
-            Match::Exchange(index) if header.code == code::UNAVAILABLE && self.postpone(index) => {
+            ResponseTarget::Exchange(index) if header.code == code::UNAVAILABLE && self.postpone(index) => {
                 reply.send(code::CHANGED, turn);
                 return None;
             }
-            Match::Exchange(index) if header.code == code::EMPTY => {
+            ResponseTarget::Exchange(index) if header.code == code::EMPTY => {
                 return self.receive_empty(index, header.kind, turn);
             }
-            Match::Exchange(index) if self.exchanges[index].is_past(message) => {
+            ResponseTarget::Exchange(index) if self.exchanges[index].is_for_earlier_block(message) => {
                 reply.send(code::CHANGED, turn);
                 return None;
             }
-            Match::Exchange(index) => (self.exchanges.remove(index), false),
-            Match::Observation => {
+            ResponseTarget::Exchange(index) => (self.exchanges.remove(index), false),
+            ResponseTarget::Observation => {
                 let observation = self.observations.find(header.token)?;
                 for request in self.exchanges.iter_mut().filter(|it| it.token == header.token) {
-                    request.is_notified = request.order.command.observes();
+                    request.is_notified = request.order.command.starts_observation();
                 }
                 let is_late = number.is_some_and(|number| observation.is_late(number, turn.now));
                 (Exchange::new(observation.order.clone(), header.token), is_late)
             }
         };
-        // A late notification is published, as in 4.4. It may come from a port that the device has left.
+        // A late notification is published, as in EMQ X 4.4. But it may come from an old port, so it does not change the
+        // device's address.
         if !is_late {
-            turn.follow(&reply.to);
+            turn.update_address(&reply.to);
         }
         let token = exchange.token;
         let uplink = exchange.receive(message, turn);
@@ -135,19 +140,20 @@ impl Inflight {
             && let Some(observation) = self.observations.find(token)
         {
             // A missing Observe number ends no observation, because some NB-IoT modules never send one.
-            if !command.observes() || header.code == code::NOT_FOUND {
+            if !command.starts_observation() || header.code == code::NOT_FOUND {
                 self.observations.remove(token, turn);
             } else if !code::is_success(header.code) {
-                // As in 4.4, a device may go on after a failed reading, or after it has refused a second `observe`.
-                self.observations.fail(token, turn);
+                // As in EMQ X 4.4, a device may continue to notify after a failed reading, or after it has refused a second
+                // `observe`.
+                self.observations.handle_failed_request(token, turn);
             } else if !is_late {
-                observation.note_value(number, turn.now);
+                observation.record_value(number, turn.now);
             }
             // The device serves only the blocks of its current value, so an observation has one download at most.
             if !is_late || uplink.is_none() {
                 let is_rival = |it: &mut Exchange| {
                     it.is_downloading()
-                        && it.order.command.observes()
+                        && it.order.command.starts_observation()
                         && it.order.command.same_target(command)
                 };
                 for _ in self.exchanges.extract_if(.., is_rival) {
@@ -168,7 +174,7 @@ impl Inflight {
                     exchange.restart_download();
                 }
                 if self.is_busy() {
-                    exchange.await_turn();
+                    exchange.defer_send();
                 } else {
                     exchange.send(turn);
                 }
@@ -178,43 +184,43 @@ impl Inflight {
         uplink
     }
 
-    /// Puts a request behind the blocks of a notification that has crossed it, and for which the device has refused it. Returns false
-    /// if there is none.
+    /// Defers a request that the device has refused because it is sending a notification in blocks. Returns false if there
+    /// is no such notification, or if the request may not be repeated.
     fn postpone(&mut self, index: usize) -> bool {
-        let is_crossed = self.exchanges.iter().any(|it| it.awaits_turn() && it.is_downloading());
-        if !is_crossed || !self.exchanges[index].may_repeat() {
+        let is_crossed = self.exchanges.iter().any(|it| it.is_deferred() && it.is_downloading());
+        if !is_crossed || !self.exchanges[index].try_count_restart() {
             return false;
         }
-        self.exchanges[index].await_turn();
+        self.exchanges[index].defer_send();
         self.exchanges[index..].rotate_left(1);
         true
     }
 
-    fn receive_empty(&mut self, index: usize, kind: Kind, turn: &mut Turn) -> Option<Uplink> {
+    fn receive_empty(&mut self, index: usize, kind: Kind, turn: &mut DeviceEnvironment) -> Option<Uplink> {
         if kind == Kind::Reset {
             let exchange = self.exchanges.remove(index);
-            exchange.fail(Failure::RESET, turn);
-            self.observations.fail(exchange.token, turn);
+            exchange.report_failure(CommandFailure::RESET, turn);
+            self.observations.handle_failed_request(exchange.token, turn);
             return None;
         }
         let exchange = &mut self.exchanges[index];
         exchange
-            .acknowledge(turn.now)
-            .then(|| Uplink { msg_type: "ack", json: uplink::ack(&exchange.order.command) })
+            .handle_empty_ack(turn.now)
+            .then(|| Uplink { msg_type: "ack", json: uplink::encode_ack(&exchange.order.command) })
     }
 
-    /// Repeats requests. Returns true if the device has acknowledged no copy of one.
-    pub fn expire(&mut self, turn: &mut Turn) -> bool {
+    /// Retransmits requests that are due. Returns true if a request has timed out without any ACK from the device.
+    pub fn expire(&mut self, turn: &mut DeviceEnvironment) -> bool {
         let mut is_silent = false;
         self.exchanges.retain_mut(|exchange| {
             let has_timed_out = exchange.expire(turn);
             if has_timed_out {
-                exchange.fail(Failure::TIMED_OUT, turn);
+                exchange.report_failure(CommandFailure::TIMED_OUT, turn);
                 // As in 4.4, an unanswered `observe` stays valid: a mobile network may deliver it when the device wakes.
-                if !exchange.order.command.observes() {
-                    self.observations.fail(exchange.token, turn);
+                if !exchange.order.command.starts_observation() {
+                    self.observations.handle_failed_request(exchange.token, turn);
                 }
-                is_silent |= exchange.unacknowledged().is_some();
+                is_silent |= exchange.unacknowledged_id().is_some();
             }
             !has_timed_out
         });
@@ -222,9 +228,9 @@ impl Inflight {
     }
 
     /// Gives up all requests.
-    pub fn abandon(&mut self, turn: &mut Turn) {
+    pub fn abandon(&mut self, turn: &mut DeviceEnvironment) {
         for exchange in self.exchanges.drain(..) {
-            exchange.fail(Failure::ENDED, turn);
+            exchange.report_failure(CommandFailure::ENDED, turn);
         }
     }
 
@@ -233,7 +239,7 @@ impl Inflight {
     }
 
     /// Frees an empty list, and returns the bytes in use.
-    pub fn trim(&mut self) -> usize {
+    pub fn shrink_and_count_bytes(&mut self) -> usize {
         if self.exchanges.is_empty() {
             self.exchanges = Vec::new();
         }

@@ -12,7 +12,8 @@ const ENTRY_BYTES: usize = 64;
 /// The endpoint name, the `msgType` and the path.
 type Key<'a> = (&'a str, &'a str, &'a str);
 
-/// Two generations of uplinks, by a keyed hash. When the young one is full, it replaces the old one.
+/// A cache of uplink messages by a keyed hash, in two generations. When the young generation is full, it replaces the old
+/// one.
 pub struct LastAnswers {
     seed: Seed,
     young: HashTable<(u64, Vec<u8>)>,
@@ -32,7 +33,7 @@ impl LastAnswers {
         (!json.is_empty()).then_some(json)
     }
 
-    /// Replaces an uplink. An empty one clears the entry.
+    /// Replaces the stored uplink message for a key. An empty `json` clears the entry.
     pub fn store(&mut self, key: Key, json: &[u8]) {
         if self.young_bytes >= GENERATION_BYTES {
             (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);

@@ -1,39 +1,39 @@
-//! The first datagram of each registration whose login awaits its verdict. The driver limits their number, also for each IP address.
+//! The first datagram of each registration whose login is pending. The driver limits their number, also for each IP address.
 
 use std::collections::BTreeMap;
 
 use crate::datagram::Peer;
 
-/// Only the bytes beyond this size count, so long datagrams of strangers cannot keep out ordinary registrations.
+/// Only the bytes beyond this size count, so long datagrams of unverified peers cannot keep out ordinary registrations.
 const ORDINARY_BYTES: usize = 1_500;
 const EXCESS_BYTES_MAX: usize = 16 << 20;
 
-/// An address has one login at a time.
+/// The first datagram of each pending login, by peer. An address has one login at a time.
 #[derive(Default)]
-pub struct Logins {
+pub struct PendingLogins {
     datagrams: BTreeMap<Peer, Box<[u8]>>,
     excess_bytes: usize,
 }
 
-impl Logins {
+impl PendingLogins {
     pub fn contains(&self, from: &Peer) -> bool {
         self.datagrams.contains_key(from)
     }
 
     pub fn has_capacity(&self, datagram: &[u8]) -> bool {
-        self.excess_bytes + excess(datagram) <= EXCESS_BYTES_MAX
+        self.excess_bytes + excess_length(datagram) <= EXCESS_BYTES_MAX
     }
 
     pub fn insert(&mut self, from: &Peer, datagram: &[u8]) {
-        self.excess_bytes += excess(datagram);
+        self.excess_bytes += excess_length(datagram);
         self.datagrams.insert(*from, datagram.into());
     }
 
     pub fn take(&mut self, from: &Peer) -> Option<Box<[u8]>> {
-        self.datagrams.remove(from).inspect(|datagram| self.excess_bytes -= excess(datagram))
+        self.datagrams.remove(from).inspect(|datagram| self.excess_bytes -= excess_length(datagram))
     }
 }
 
-fn excess(datagram: &[u8]) -> usize {
+fn excess_length(datagram: &[u8]) -> usize {
     datagram.len().saturating_sub(ORDINARY_BYTES)
 }

@@ -1,4 +1,4 @@
-//! The LwM2M gateway: a server without bootstrap, which applications command by JSON over MQTT.
+//! The LwM2M gateway: a server without bootstrap. Applications send it commands as JSON over MQTT.
 //!
 //! The public modules translate between JSON and CoAP payloads; the others are the machine. A command passes `queue`, `inflight` and
 //! `exchange`. A datagram passes `gateway` and `activity`, and its uplink leaves through `receipts`. A change of a registration

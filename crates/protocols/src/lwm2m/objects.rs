@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roxmltree::{Document, Node, ParsingOptions};
 
-use super::content::value::Type;
+use super::content::value::ResourceType;
 use super::path::Path;
 
 /// All known objects.
@@ -20,12 +20,12 @@ pub struct Objects {
 /// The definition of a resource.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Resource {
-    /// Such as `Battery Level`.
+    /// The name of the resource, such as `Battery Level`.
     pub name: String,
     /// `R`, `W`, `RW`, `E`, or empty.
     pub operations: String,
-    /// An executable resource has no type.
-    pub data_type: Option<Type>,
+    /// The data type; `None` for an executable resource.
+    pub data_type: Option<ResourceType>,
 }
 
 /// Major and minor version. Built-in definitions have none, so every file overrides them.
@@ -51,9 +51,9 @@ impl Objects {
         objects
     }
 
-    /// Adds the objects of an XML file. After an error, which names the cause, nothing has changed.
+    /// Adds the objects of an XML file. On an error nothing is changed, and the error text names the cause.
     pub fn add_file(&mut self, file: &[u8]) -> Result<(), String> {
-        let text = decode(file);
+        let text = decode_file_text(file);
         let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
         let document =
             Document::parse_with_options(text.trim_start_matches('\u{feff}').trim_start(), options)
@@ -69,15 +69,18 @@ impl Objects {
     }
 
     fn add_object(&mut self, node: Node) -> Result<(), String> {
-        let object = id(node, "ObjectID", &field(node, "ObjectID"))?;
-        let version = field(node, "ObjectVersion");
+        let object = parse_id(node, "ObjectID", &child_text(node, "ObjectID"))?;
+        let version = child_text(node, "ObjectVersion");
         let (major, minor) = version.split_once('.').unwrap_or((&version, ""));
         let version = Some((major.parse().unwrap_or(1), minor.parse().unwrap_or(0)));
-        keep_newest(&mut self.names, object, (version, field(node, "Name")));
+        keep_newest(&mut self.names, object, (version, child_text(node, "Name")));
         for item in children(node, "Resources").flat_map(|resources| children(resources, "Item")) {
-            let id = id(item, "ID", item.attribute("ID").unwrap_or_default())?;
-            let resource =
-                Resource::new(&field(item, "Name"), &field(item, "Operations"), &field(item, "Type"));
+            let id = parse_id(item, "ID", item.attribute("ID").unwrap_or_default())?;
+            let resource = Resource::new(
+                &child_text(item, "Name"),
+                &child_text(item, "Operations"),
+                &child_text(item, "Type"),
+            );
             keep_newest(&mut self.resources, (object, id), (version, resource));
         }
         Ok(())
@@ -94,7 +97,7 @@ impl Objects {
         self.resources.get(&(object, resource)).map(|(_, resource)| resource)
     }
 
-    pub(super) fn data_type(&self, path: Path) -> Option<Type> {
+    pub(super) fn data_type(&self, path: Path) -> Option<ResourceType> {
         self.resource(path)?.data_type
     }
 }
@@ -104,7 +107,7 @@ impl Resource {
         Resource {
             name: name.to_owned(),
             operations: operations.to_owned(),
-            data_type: Type::named(data_type),
+            data_type: ResourceType::from_name(data_type),
         }
     }
 }
@@ -116,7 +119,7 @@ fn keep_newest<K: Ord, T>(table: &mut BTreeMap<K, (Version, T)>, key: K, new: (V
 }
 
 /// Decodes UTF-16, UTF-8 or else Latin-1. The XML declaration is ignored, because editors leave it unchanged.
-fn decode(file: &[u8]) -> String {
+fn decode_file_text(file: &[u8]) -> String {
     let unit = match file {
         [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, ..] => u16::from_be_bytes,
@@ -133,13 +136,13 @@ fn children<'a, 'x>(node: Node<'a, 'x>, name: &'static str) -> impl Iterator<Ite
     node.children().filter(move |child| child.tag_name().name() == name)
 }
 
-/// Returns the text of a child element, which a comment may interrupt.
-fn field(node: Node, name: &'static str) -> String {
+/// Returns the text of a child element. An XML comment may split that text into parts.
+fn child_text(node: Node, name: &'static str) -> String {
     let parts = children(node, name).take(1).flat_map(|child| child.children()).filter(Node::is_text);
     parts.filter_map(|part| part.text()).collect::<String>().trim().to_owned()
 }
 
-fn id(node: Node, name: &str, text: &str) -> Result<u16, String> {
+fn parse_id(node: Node, name: &str, text: &str) -> Result<u16, String> {
     text.trim().parse().map_err(|_| {
         let line = node.document().text_pos_at(node.range().start).row;
         format!("the element in line {line} has the {name} {text:?}, which is not a number from 0 to 65535")
@@ -169,7 +172,7 @@ mod tests {
         objects
     }
 
-    fn type_of(objects: &Objects, path: &str) -> Option<Type> {
+    fn type_of(objects: &Objects, path: &str) -> Option<ResourceType> {
         objects.data_type(Path::parse(path).unwrap())
     }
 
@@ -177,9 +180,9 @@ mod tests {
     fn the_core_objects_are_built_in() {
         let objects = Objects::standard();
         assert!(objects.names.keys().copied().eq([0, 1, 2, 3, 5, 6, 7]));
-        assert_eq!(type_of(&objects, "/4/0/2"), Some(Type::Integer));
+        assert_eq!(type_of(&objects, "/4/0/2"), Some(ResourceType::Integer));
         assert_eq!(objects.name(1), Some("LwM2M Server"));
-        assert_eq!(type_of(&objects, "/1/0/11"), Some(Type::Unsigned));
+        assert_eq!(type_of(&objects, "/1/0/11"), Some(ResourceType::Unsigned));
         for (_, resource) in objects.resources.values() {
             assert_eq!(resource.data_type.is_none(), resource.operations == "E", "{resource:?}");
         }
@@ -189,7 +192,7 @@ mod tests {
     fn a_file_is_read_however_an_editor_has_saved_it() {
         let text = file(3303, "", &[("5700", "Float")]);
         let expected = with(&[text.as_bytes()]);
-        assert_eq!(type_of(&expected, "/3303/1/5700"), Some(Type::Float));
+        assert_eq!(type_of(&expected, "/3303/1/5700"), Some(ResourceType::Float));
         let marked = format!("\u{feff}{text}");
         let variants: [Vec<u8>; 9] = [
             marked.clone().into(),
@@ -214,7 +217,7 @@ mod tests {
         for files in [[&old, &new], [&new, &old]] {
             let objects = with(&files.map(|file| file.as_bytes()));
             let types = ["/3/0/0", "/3/0/9", "/3/0/1"].map(|path| type_of(&objects, path).unwrap());
-            assert_eq!(types, [Type::Opaque, Type::Float, Type::String]);
+            assert_eq!(types, [ResourceType::Opaque, ResourceType::Float, ResourceType::String]);
         }
     }
 

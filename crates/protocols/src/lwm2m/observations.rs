@@ -1,20 +1,22 @@
-//! The observations of a device (RFC 7641). A path has one, and each command about that path uses its token.
+//! The observations of a device (RFC 7641). A path has one observation, and each command to observe or cancel it uses the
+//! same token.
 
 use std::sync::Arc;
 
 use mqtt::Now;
 
-use super::order::{Failure, Order};
+use super::order::{CommandFailure, PreparedCommand};
 use super::snapshot::{self, StoredObservation};
-use super::turn::Turn;
+use super::turn::DeviceEnvironment;
 use crate::coap::message::Token;
 
 const OBSERVATIONS_MAX: usize = 1_000;
-/// Observe numbers have 24 bits, and tell the order only for this time (§3.4).
+/// Observe numbers have 24 bits. They show the order of notifications only within `ORDERED_MS` (§3.4).
 const NUMBERS: u32 = 1 << 24;
 const ORDERED_MS: u64 = 128_000;
 
-/// An observation exists from its request on, because a notification may overtake the first answer.
+/// The observations of a device. Each exists as soon as its request is sent, because a notification may overtake the first
+/// answer.
 #[derive(Default)]
 pub struct Observations {
     list: Vec<Observation>,
@@ -23,8 +25,8 @@ pub struct Observations {
 
 pub struct Observation {
     /// The command whose fields the notifications repeat.
-    pub order: Arc<Order>,
-    /// The number and the arrival of the newest notification.
+    pub order: Arc<PreparedCommand>,
+    /// The Observe number and the arrival time of the newest notification.
     newest: Option<(u32, Now)>,
     token: Token,
     has_worked: bool,
@@ -32,57 +34,62 @@ pub struct Observation {
 }
 
 impl Observations {
-    /// Returns the token for a request, and notes its effect on the observations. `None`: there are too many.
-    pub fn prepare(&mut self, order: &Arc<Order>, turn: &mut Turn) -> Option<Token> {
+    /// Returns the token for a request, and adds or updates its observation, if any. Returns `None` if there are too many
+    /// observations.
+    pub fn assign_token(
+        &mut self,
+        order: &Arc<PreparedCommand>,
+        turn: &mut DeviceEnvironment,
+    ) -> Option<Token> {
         let command = &order.command;
         if order.request.observe.is_some()
             && let Some(known) =
                 self.list.iter_mut().find(|it| !it.is_cancelled && it.order.command.same_target(command))
         {
-            known.is_cancelled = command.cancels();
+            known.is_cancelled = command.cancels_observation();
             if order.origin.is_some() && known.order.command != *command {
-                turn.shared.storage.note_change();
+                turn.shared.storage.schedule_write();
             }
-            // `auto_observe` must not take the `reqID` from the notifications of an application.
-            if command.observes() && order.origin.is_some() {
+            // `auto_observe` must not replace an application's command, or its notifications would lose their `reqID`.
+            if command.starts_observation() && order.origin.is_some() {
                 self.bytes = self.bytes - known.order.bytes() + order.bytes();
                 known.order = order.clone();
             }
             return Some(known.token);
         }
         let token = turn.new_token();
-        if command.observes() {
-            if self.list.len() >= OBSERVATIONS_MAX || !turn.may_hold(order.bytes()) {
+        if command.starts_observation() {
+            if self.list.len() >= OBSERVATIONS_MAX || !turn.has_memory_for(order.bytes()) {
                 return None;
             }
             self.add(token, order.clone());
-            turn.shared.storage.note_change();
+            turn.shared.storage.schedule_write();
         }
         Some(token)
     }
 
-    fn add(&mut self, token: Token, order: Arc<Order>) -> &mut Observation {
+    fn add(&mut self, token: Token, order: Arc<PreparedCommand>) -> &mut Observation {
         self.bytes += order.bytes();
         self.list.reserve_exact(1);
         self.list.push(Observation { order, newest: None, token, has_worked: false, is_cancelled: false });
         self.list.last_mut().expect("it has just been added")
     }
 
-    pub fn stored(&self) -> Vec<StoredObservation> {
+    pub fn to_stored(&self) -> Vec<StoredObservation> {
         self.list
             .iter()
             .filter(|it| !it.is_cancelled)
-            .filter_map(|it| snapshot::pack(it.token, &it.order))
+            .filter_map(|it| snapshot::pack_observation(it.token, &it.order))
             .collect()
     }
 
-    pub fn restore(&mut self, stored: Vec<StoredObservation>, turn: &mut Turn) {
-        for (token, order) in stored.into_iter().filter_map(snapshot::unpack) {
-            if !turn.may_hold(self.bytes + order.bytes()) {
-                turn.drop_order(&order, Failure::OBSERVATIONS_FULL);
+    pub fn restore(&mut self, stored: Vec<StoredObservation>, turn: &mut DeviceEnvironment) {
+        for (token, order) in stored.into_iter().filter_map(snapshot::unpack_observation) {
+            if !turn.has_memory_for(self.bytes + order.bytes()) {
+                turn.drop_prepared_command(&order, CommandFailure::OBSERVATIONS_FULL);
                 continue;
             }
-            // The devices share the orders of `lwm2m.auto_observe`.
+            // All devices share the commands of `lwm2m.auto_observe`.
             let order = match order.origin {
                 None => {
                     let shared = turn.shared.automatic_orders.entry(order.command.path().into());
@@ -103,17 +110,17 @@ impl Observations {
     }
 
     /// Forgets an observation. A later notification gets a reset, which ends it on the device too.
-    pub fn remove(&mut self, token: Token, turn: &mut Turn) {
+    pub fn remove(&mut self, token: Token, turn: &mut DeviceEnvironment) {
         for observation in self.list.extract_if(.., |observation| observation.token == token) {
             self.bytes -= observation.order.bytes();
             if !observation.is_cancelled {
-                turn.shared.storage.note_change();
+                turn.shared.storage.schedule_write();
             }
         }
     }
 
-    /// Handles a request that has failed. An observation stays if it has worked before and is still wanted.
-    pub fn fail(&mut self, token: Token, turn: &mut Turn) {
+    /// Handles a failed request. Its observation is kept if it has delivered a value before and is not cancelled.
+    pub fn handle_failed_request(&mut self, token: Token, turn: &mut DeviceEnvironment) {
         if self.find(token).is_some_and(|it| it.is_cancelled || !it.has_worked) {
             self.remove(token, turn);
         }
@@ -126,7 +133,7 @@ impl Observations {
 
 impl Observation {
     /// Records the newest answer or notification.
-    pub fn note_value(&mut self, number: Option<u32>, now: Now) {
+    pub fn record_value(&mut self, number: Option<u32>, now: Now) {
         (self.newest, self.has_worked) = (number.map(|number| (number, now)), true);
     }
 

@@ -11,7 +11,7 @@ pub struct Path {
 }
 
 impl Path {
-    /// The depth of a resource instance.
+    /// Maximum number of ids in a path, which is the depth of a resource instance.
     pub const DEPTH_MAX: usize = 4;
 
     /// Reads a path. The slashes at its ends are optional.

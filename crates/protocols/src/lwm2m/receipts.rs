@@ -2,8 +2,8 @@
 
 use mqtt::{Now, Reason};
 
-use super::topics::Topic;
-use super::turn::Turn;
+use super::topics::DeviceTopic;
+use super::turn::DeviceEnvironment;
 use crate::coap::block::Block;
 use crate::coap::code;
 use crate::coap::duplicates::Key;
@@ -11,48 +11,60 @@ use crate::coap::message::{self, CoapOption, Header, Kind, Message};
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
 use crate::datagram::Peer;
 
-/// Marks a message among the duplicates whose reply still waits. No response has this code.
+/// In the duplicate table, this code marks a message whose reply is still pending. No CoAP response has this code.
 pub const PENDING: u8 = 0xFF;
 const RECEIPTS_MAX: usize = 256;
 
 /// The uplinks of a device that the broker has not accepted yet.
 #[derive(Default)]
-pub struct Receipts(Vec<Receipt>);
+pub struct UnconfirmedUplinks(Vec<UnconfirmedUplink>);
 
-struct Receipt {
+struct UnconfirmedUplink {
     packet_id: u16,
-    reply: Reply,
-    topic: Topic,
+    reply: ReplyTarget,
+    topic: DeviceTopic,
     json: Vec<u8>,
-    /// Set after a refusal that may pass. The next copy of the message publishes the uplink again.
+    /// Set after a temporary refusal by the broker. Until this time, a retransmission by the device publishes the uplink
+    /// again.
     kept_until: Option<Now>,
 }
 
-impl Receipts {
-    pub fn has_capacity(&self, turn: &mut Turn) -> bool {
-        (self.0.is_empty() || (self.0.len() < RECEIPTS_MAX && turn.may_hold(0)))
+impl UnconfirmedUplinks {
+    pub fn has_capacity(&self, turn: &mut DeviceEnvironment) -> bool {
+        (self.0.is_empty() || (self.0.len() < RECEIPTS_MAX && turn.has_memory_for(0)))
             && turn.fx.has_capacity(turn.session)
     }
 
     /// Publishes an uplink, and holds back the reply if the device expects one.
-    pub fn publish(&mut self, topic: Topic, json: Vec<u8>, reply: Reply, turn: &mut Turn) {
+    pub fn publish(
+        &mut self,
+        topic: DeviceTopic,
+        json: Vec<u8>,
+        reply: ReplyTarget,
+        turn: &mut DeviceEnvironment,
+    ) {
         if json.len() > turn.uplink_bytes_max() {
             turn.drop_uplink("it exceeds max_packet_size");
             reply.send(code::TOO_LARGE, turn);
         } else if reply.is_expected() {
             let packet_id = turn.new_packet_id();
             turn.publish(topic, &json, Some(packet_id));
-            reply.remember(PENDING, turn);
-            self.0.push(Receipt { packet_id, reply, topic, json, kept_until: None });
+            reply.remember_for_duplicates(PENDING, turn);
+            self.0.push(UnconfirmedUplink { packet_id, reply, topic, json, kept_until: None });
         } else {
             let packet_id = (turn.shared.settings.publish_qos > 0).then(|| turn.new_packet_id());
             turn.publish(topic, &json, packet_id);
-            reply.remember(code::CHANGED, turn);
+            reply.remember_for_duplicates(code::CHANGED, turn);
         }
     }
 
-    /// Sends the reply that the broker's verdict calls for, and returns its code.
-    pub fn settle(&mut self, packet_id: u16, reason: Reason, turn: &mut Turn) -> Option<u8> {
+    /// Sends the device the reply that follows from the broker's acknowledgement or refusal, and returns its code.
+    pub fn handle_broker_ack(
+        &mut self,
+        packet_id: u16,
+        reason: Reason,
+        turn: &mut DeviceEnvironment,
+    ) -> Option<u8> {
         let index = self.0.iter().position(|it| it.packet_id == packet_id && it.kept_until.is_none())?;
         let receipt = &mut self.0[index];
         let code = match reason {
@@ -60,7 +72,7 @@ impl Receipts {
                 turn.drop_uplink("the ACL denies its topic");
                 code::FORBIDDEN
             }
-            _ if !reason.is_error() && receipt.topic == Topic::Register => code::CREATED,
+            _ if !reason.is_error() && receipt.topic == DeviceTopic::Register => code::CREATED,
             _ if !reason.is_error() => code::CHANGED,
             _ if code::is_request(receipt.reply.header.code) => code::UNAVAILABLE,
             // A reset would end the observation, whereas silence makes the device try again.
@@ -70,14 +82,14 @@ impl Receipts {
             }
         };
         if code == code::CREATED {
-            turn.shared.storage.note_change();
+            turn.shared.storage.schedule_write();
         }
         self.0.remove(index).reply.send(code, turn);
         Some(code)
     }
 
-    /// Handles another copy of a message whose reply waits.
-    pub fn repeat(&mut self, reply: Reply, turn: &mut Turn) {
+    /// Handles a retransmission of a message whose reply is still pending.
+    pub fn handle_retransmission(&mut self, reply: ReplyTarget, turn: &mut DeviceEnvironment) {
         let Some(receipt) = self.0.iter_mut().find(|it| it.reply.key == reply.key) else { return };
         receipt.reply = reply;
         if receipt.kept_until.is_some() && turn.fx.has_capacity(turn.session) {
@@ -86,15 +98,16 @@ impl Receipts {
         }
     }
 
-    pub fn expire(&mut self, turn: &mut Turn) {
+    pub fn expire(&mut self, turn: &mut DeviceEnvironment) {
         let now = turn.now;
         for _ in self.0.extract_if(.., |it| it.kept_until.is_some_and(|until| until <= now)) {
             turn.drop_uplink("the broker has refused it");
         }
     }
 
-    /// Makes the next copy of each message count as new, so that the device learns of the end of its registration.
-    pub fn abandon(&mut self, turn: &mut Turn) {
+    /// Forgets all pending messages, so that their retransmissions count as new and the device learns that its registration
+    /// has ended.
+    pub fn abandon(&mut self, turn: &mut DeviceEnvironment) {
         self.0.drain(..).for_each(|receipt| turn.shared.duplicates.forget(receipt.reply.key));
     }
 
@@ -103,33 +116,34 @@ impl Receipts {
     }
 
     /// Frees an empty list, and returns the bytes in use.
-    pub fn trim(&mut self) -> usize {
+    pub fn shrink_and_count_bytes(&mut self) -> usize {
         if self.0.is_empty() {
             self.0 = Vec::new();
         }
-        self.0.iter().map(|receipt| size_of::<Receipt>() + receipt.json.len()).sum()
+        self.0.iter().map(|receipt| size_of::<UnconfirmedUplink>() + receipt.json.len()).sum()
     }
 }
 
-/// The parts of a message that its reply needs.
+/// The parts of a received message that are needed to reply to it.
 #[derive(Clone, Copy)]
-pub struct Reply {
+pub struct ReplyTarget {
     pub to: Peer,
     pub key: Key,
     header: Header,
     block: Option<Block>,
 }
 
-impl Reply {
-    pub fn new(to: &Peer, message: &Message, key: Key) -> Reply {
-        Reply { to: *to, key, header: message.header, block: message.block(CoapOption::Block1) }
+impl ReplyTarget {
+    pub fn new(to: &Peer, message: &Message, key: Key) -> ReplyTarget {
+        ReplyTarget { to: *to, key, header: message.header, block: message.block_option(CoapOption::Block1) }
     }
 
     pub fn is_expected(&self) -> bool {
         self.header.kind == Kind::Confirmable || code::is_request(self.header.code)
     }
 
-    /// Passes the reply to `send`, if there is one. A confirmable response gets an ACK for a code of success, else a reset.
+    /// Passes the reply, if one is needed, to `send`. A confirmable response gets an ACK for a success code, and otherwise a
+    /// Reset.
     pub fn encode(&self, code: u8, name: &str, send: impl FnOnce(&[u8])) {
         let (header, is_success) = (self.header, code::is_success(code));
         if code::is_request(header.code) {
@@ -137,8 +151,8 @@ impl Reply {
                 header.response(code).with_block(CoapOption::Block1, self.block.filter(|_| is_success));
             if code == code::CREATED {
                 response = response
-                    .with(CoapOption::LocationPath, b"rd")
-                    .with(CoapOption::LocationPath, name.as_bytes());
+                    .with_option(CoapOption::LocationPath, b"rd")
+                    .with_option(CoapOption::LocationPath, name.as_bytes());
             }
             send(&response.encode());
         } else if header.kind == Kind::Confirmable {
@@ -146,16 +160,16 @@ impl Reply {
         }
     }
 
-    /// Replies now, and in the same way to each later copy of the message.
-    pub fn send(&self, code: u8, turn: &mut Turn) {
-        self.remember(code, turn);
+    /// Replies now, and remembers the code so that each duplicate of the message gets the same reply.
+    pub fn send(&self, code: u8, turn: &mut DeviceEnvironment) {
+        self.remember_for_duplicates(code, turn);
         self.encode(code, &turn.endpoint.name, |datagram| {
             turn.shared.storage.send(turn.session, &self.to, datagram, turn.fx)
         });
     }
 
-    fn remember(&self, code: u8, turn: &mut Turn) {
-        // A repeated ACK finds no exchange, so it needs no entry.
+    fn remember_for_duplicates(&self, code: u8, turn: &mut DeviceEnvironment) {
+        // A repeated ACK matches no exchange, so it needs no entry in the duplicate table.
         if self.header.kind != Kind::Acknowledgement {
             turn.shared.duplicates.remember(self.key, code, turn.now);
         }

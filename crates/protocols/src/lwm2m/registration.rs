@@ -13,37 +13,43 @@ use crate::coap::message::{CoapOption, Message};
 use crate::coap::retransmission::TRANSMIT_WAIT_MS;
 use crate::seed::Seed;
 
-/// The limit of the links in the body of a registration.
+/// Maximum size of the links in the body of a registration.
 pub const LINKS_BYTES_MAX: usize = 64 << 10;
-/// The limit of all parameters as JSON. Updates add to those of the registration.
+/// Maximum size of all parameters as JSON. Updates add their parameters to those of the registration.
 const PARAMETERS_BYTES_MAX: usize = 4 << 10;
 /// The standard's value for a missing `lt`, in seconds.
 const LIFETIME_DEFAULT: u64 = 86_400;
-/// A full pool still takes short texts, so devices with long ones cannot lock out the others.
+/// The size at which the text pool is full. It then still takes short texts, so devices with long ones cannot lock out the
+/// others.
 const POOL_BYTES_MAX: usize = 64 << 20;
 const SHORT_TEXT_BYTES: usize = 1 << 10;
 
 /// The response code that refuses a request, and the cause for the log.
-pub type Refused = (u8, &'static str);
+pub type RequestRefusal = (u8, &'static str);
 
 /// The current registration of a device, without its name.
 #[derive(Clone, Default)]
 pub struct Registration {
-    /// A JSON object.
+    /// The query parameters of the registration, as a JSON object.
     pub parameters: Arc<str>,
     /// The alternate path and then the objects, one on each line. Empty if the device has sent no links.
     pub links: Arc<str>,
-    /// Seconds.
+    /// The lifetime of the registration in seconds.
     pub lifetime: u32,
     pub is_queue_mode: bool,
 }
 
 impl Registration {
-    /// Returns this registration with the query and the body of a request laid over it.
-    pub fn updated(&self, request: &Message, body: &[u8], settings: &Lwm2m) -> Result<Registration, Refused> {
+    /// Returns a copy of this registration, updated with the query and the body of a request.
+    pub fn updated(
+        &self,
+        request: &Message,
+        body: &[u8],
+        settings: &Lwm2m,
+    ) -> Result<Registration, RequestRefusal> {
         let bad = |cause| (code::BAD_REQUEST, cause);
         let mut parameters = self.parameters();
-        for word in request.texts(CoapOption::UriQuery).ok_or(bad("the query is not UTF-8"))? {
+        for word in request.option_texts(CoapOption::UriQuery).ok_or(bad("the query is not UTF-8"))? {
             match word.split_once('=').or((word == "Q").then_some((word, ""))) {
                 None | Some(("", _)) => return Err(bad("a part of the query is not key=value")),
                 Some(("ep" | "alternatePath" | "objectList", _)) => None,
@@ -61,7 +67,8 @@ impl Registration {
         let is_queue_mode = text("b").contains('Q') || parameters.contains_key("Q");
         let (min, max) = (settings.lifetime_min.as_secs(), settings.lifetime_max.as_secs());
         let seconds = parameters.entry("lt").or_insert(LIFETIME_DEFAULT.max(min).min(max).into()).as_u64();
-        // As in 4.4, the limits refuse no update. The device would register again with the same `lt`, and stay locked out.
+        // As in EMQ X 4.4, an update is not refused for its lifetime. The device would register again with that `lt`, and be
+        // locked out.
         let is_update = !self.parameters.is_empty();
         let lifetime = match seconds.filter(|seconds| is_update || (min..=max).contains(seconds)) {
             None => return Err(bad("lt is outside lwm2m.lifetime_min and lwm2m.lifetime_max")),
@@ -86,7 +93,7 @@ impl Registration {
 
     /// The time until the registration ends without an update. A device may begin its update at the very end of the lifetime, and
     /// may have to repeat it.
-    pub fn patience_ms(&self) -> u64 {
+    pub fn lifetime_with_grace_ms(&self) -> u64 {
         let lifetime_ms = u64::from(self.lifetime) * 1000;
         lifetime_ms + (lifetime_ms / 2).min(TRANSMIT_WAIT_MS)
     }
@@ -105,7 +112,7 @@ impl Registration {
     }
 
     /// Returns the `register` or `update` message.
-    pub fn uplink(&self, msg_type: &str, name: &str) -> Vec<u8> {
+    pub fn encode_uplink(&self, msg_type: &str, name: &str) -> Vec<u8> {
         let mut data = Map::from_iter([("ep".into(), name.into())]);
         data.extend(self.parameters());
         if !self.links.is_empty() {
@@ -122,25 +129,26 @@ impl Registration {
 
 /// Returns the `ep` of a request; empty if it has none.
 pub fn endpoint_name(request: &Message) -> &str {
-    let name = request.values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(b"ep=")).last();
+    let name =
+        request.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(b"ep=")).last();
     name.and_then(|name| str::from_utf8(name).ok()).unwrap_or_default()
 }
 
 fn read_links(body: &[u8]) -> Option<Arc<str>> {
-    let (root, objects) = link::object_list(str::from_utf8(body).ok()?)?;
-    // Each request repeats the alternate path.
+    let (root, objects) = link::parse_object_list(str::from_utf8(body).ok()?)?;
+    // The length of the alternate path is limited, because each request to the device repeats it.
     (root.len() <= usize::from(u8::MAX)).then(|| format!("{root}\n{}", objects.join("\n")).into())
 }
 
-/// The texts of all registrations. Devices of one model share theirs.
-pub struct Pool {
+/// Interns the parameter and link texts of all registrations, so that devices of the same model share them.
+pub struct RegistrationTextPool {
     texts: HashSet<Arc<str>, Seed>,
     bytes: usize,
 }
 
-impl Pool {
-    pub fn new(seed: Seed) -> Pool {
-        Pool { texts: HashSet::with_hasher(seed), bytes: 0 }
+impl RegistrationTextPool {
+    pub fn new(seed: Seed) -> RegistrationTextPool {
+        RegistrationTextPool { texts: HashSet::with_hasher(seed), bytes: 0 }
     }
 
     pub fn has_capacity(&self, new: &Registration) -> bool {
@@ -148,7 +156,7 @@ impl Pool {
         self.bytes < POOL_BYTES_MAX || (is_cheap(&new.parameters) && is_cheap(&new.links))
     }
 
-    /// Replaces a registration, and frees the texts that no other one uses.
+    /// Replaces a registration, and frees the texts that no other registration uses.
     pub fn replace(&mut self, current: &mut Registration, mut new: Registration) {
         for text in [&mut new.parameters, &mut new.links].into_iter().filter(|text| !text.is_empty()) {
             *text = self.texts.get_or_insert(text.clone()).clone();
@@ -171,7 +179,7 @@ mod tests {
 
     #[test]
     fn equal_texts_are_stored_once_until_their_last_device_leaves() {
-        let mut pool = Pool::new(Seed([1; 16]));
+        let mut pool = RegistrationTextPool::new(Seed([1; 16]));
         let with = |links: &str| Registration { links: links.into(), ..Registration::default() };
         let mut devices = [with(""), with("")];
         for (device, links, bytes) in

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 /// A registered device.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Channel {
+pub struct RegisteredDevice {
     /// The endpoint name.
     pub endpoint: String,
     /// The lifetime of the registration in seconds.
@@ -13,6 +13,6 @@ pub struct Channel {
     pub address: SocketAddr,
     /// The version of LwM2M.
     pub version: String,
-    /// The paths of its objects and instances.
+    /// The paths of the device's objects and object instances.
     pub objects: Vec<String>,
 }

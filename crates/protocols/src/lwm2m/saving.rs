@@ -1,18 +1,20 @@
-//! Turns a device that has changed into its record.
+//! Builds the stored record of a device whose registration has changed.
 
 use mqtt::Now;
 
-use super::activity::Activity;
+use super::activity::DeviceActivity;
 use super::snapshot::Snapshot;
-use super::storage::Change;
-use super::store::{Record, address_hash, key_of};
-use super::turn::Turn;
+use super::storage::PendingWrite;
+use super::store::{Record, address_hash, record_key};
+use super::turn::DeviceEnvironment;
 
-/// A NAT may give a device a new port for each notification, so only the first move in this time is written at once.
+/// A NAT may give a device a new port for each notification, so only the first address change in this period is written at
+/// once.
 const MOVE_PAUSE_SECS: u32 = 3_600;
 
-/// Ends a turn: begins the write of a device that has changed. Returns the time at which its new address is due, if that waits.
-pub fn save(activity: &Activity, turn: &mut Turn) -> Option<Now> {
+/// Runs after each input, and starts to write a changed device to the store. Returns the time of a postponed address write,
+/// if any.
+pub fn save_if_changed(activity: &DeviceActivity, turn: &mut DeviceEnvironment) -> Option<Now> {
     let (storage, endpoint) = (&mut turn.shared.storage, &mut *turn.endpoint);
     if endpoint.has_moved && storage.change.is_none() {
         let seconds = (turn.now.0 / 1000) as u32;
@@ -20,22 +22,24 @@ pub fn save(activity: &Activity, turn: &mut Turn) -> Option<Now> {
             return Some(Now(u64::from(endpoint.move_due_secs) * 1000));
         }
         endpoint.move_due_secs = seconds + MOVE_PAUSE_SECS;
-        storage.note_change();
+        storage.schedule_write();
     }
     endpoint.has_moved = false;
-    let Change { is_removal, held } = storage.change.take()?;
-    let record = if is_removal { None } else { record(activity, turn) };
-    turn.shared.storage.write(turn.session, key_of(&turn.endpoint.name), record, held);
+    let PendingWrite { is_removal, held } = storage.change.take()?;
+    let record = if is_removal { None } else { build_record(activity, turn) };
+    turn.shared.storage.write(turn.session, record_key(&turn.endpoint.name), record, held);
     None
 }
 
-fn record(activity: &Activity, turn: &mut Turn) -> Option<Record> {
+fn build_record(activity: &DeviceActivity, turn: &mut DeviceEnvironment) -> Option<Record> {
     let (endpoint, storage) = (&*turn.endpoint, &turn.shared.storage);
     let peer = endpoint.peer;
     // A device may close its association while it sleeps.
-    let earlier =
-        || storage.named(&endpoint.name).filter(|(_, it)| it.peer.credential == peer.credential)?.1.proof;
-    let proof = if peer.credential.is_some() { Some(turn.fx.proof(&peer).or_else(earlier)?) } else { None };
+    let earlier = || {
+        storage.find_by_name(&endpoint.name).filter(|(_, it)| it.peer.credential == peer.credential)?.1.proof
+    };
+    let proof =
+        if peer.credential.is_some() { Some(turn.fx.dtls_credential(&peer).or_else(earlier)?) } else { None };
     let source = storage.unheard.get(&turn.session);
     let snapshot = Snapshot {
         peer,
@@ -44,10 +48,10 @@ fn record(activity: &Activity, turn: &mut Turn) -> Option<Record> {
         proof,
         registration: endpoint.registration.clone(),
         auto_observe: activity.queue.auto_observe_position(),
-        observations: activity.inflight.observations.stored(),
+        observations: activity.inflight.observations.to_stored(),
     };
     Some(Record {
-        key: key_of(&endpoint.name),
+        key: record_key(&endpoint.name),
         left_ms: endpoint.expires_at.since(turn.now),
         home: source.map_or(storage.store.as_ref()?.home(), |source| source.home),
         address: if endpoint.owns_address && peer.association.is_none() {

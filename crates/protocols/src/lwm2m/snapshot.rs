@@ -1,4 +1,4 @@
-//! The body of a stored registration: the number of its format, and a CBOR array.
+//! The body of a stored registration: a format version byte, and a CBOR array.
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroU64};
@@ -7,34 +7,35 @@ use ciborium::Value;
 use mqtt::QoS;
 
 use super::command::Command;
-use super::order::Order;
+use super::order::PreparedCommand;
 use super::registration::Registration;
 use crate::coap::message::Token;
-use crate::datagram::{Peer, Proof};
+use crate::datagram::{DtlsCredential, Peer};
 
 const FORMAT: u8 = 1;
-/// No association has this number, so a stored device of DTLS gets nothing before its next handshake.
+/// No DTLS association has this number, so nothing is sent to a stored DTLS device before its next handshake.
 const NO_ASSOCIATION: NonZeroU32 = NonZeroU32::MAX;
 
-/// The address of the device, the local one, and that of `%a`.
-type Addresses = (String, String, String);
+/// The address of the device, the local address, and the IP address that replaces `%a` in topics.
+type StoredAddresses = (String, String, String);
 /// Whether the device uses DTLS; the hash, the name and the bytes of its credential.
-type Security = (bool, Option<(NonZeroU64, String, Value)>);
+type StoredDtlsState = (bool, Option<(NonZeroU64, String, Value)>);
 /// The parameters, the links, the lifetime and queue mode.
-type Texts = (String, String, u32, bool);
-/// The token, the command, and the topic and the QoS of its message.
+type StoredRegistration = (String, String, u32, bool);
+/// The token, the command as JSON, and the topic and the QoS of the MQTT message that carried the command.
 pub type StoredObservation = (u64, String, Option<(String, u8)>);
-type Fields = (Addresses, Security, Texts, Option<usize>, Vec<StoredObservation>);
+type SnapshotFields =
+    (StoredAddresses, StoredDtlsState, StoredRegistration, Option<usize>, Vec<StoredObservation>);
 
-/// The state of a device that outlasts its gateway.
+/// The state of a device that is stored, and so survives a restart of its gateway.
 pub struct Snapshot {
-    /// Its `via` and its association mean nothing after decoding.
+    /// The device's address. After decoding, the `via` and the association number of the peer are only placeholders.
     pub peer: Peer,
     pub local: SocketAddr,
     pub first_ip: IpAddr,
-    pub proof: Option<Proof>,
+    pub proof: Option<DtlsCredential>,
     pub registration: Registration,
-    /// The position in the object list at which `lwm2m.auto_observe` goes on.
+    /// The position in the object list at which `lwm2m.auto_observe` continues.
     pub auto_observe: Option<usize>,
     pub observations: Vec<StoredObservation>,
 }
@@ -44,7 +45,7 @@ impl Snapshot {
         let Snapshot { peer, local, first_ip, proof, registration, auto_observe, observations } = self;
         let Registration { parameters, links, lifetime, is_queue_mode } = registration;
         let credential = peer.credential.zip(proof).map(|(hash, it)| (hash, it.name, Value::Bytes(it.bytes)));
-        let fields: Fields = (
+        let fields: SnapshotFields = (
             (peer.address().to_string(), local.to_string(), first_ip.to_string()),
             (peer.association.is_some(), credential),
             (parameters.to_string(), links.to_string(), lifetime, is_queue_mode),
@@ -57,11 +58,13 @@ impl Snapshot {
     }
 
     pub fn decode(body: &[u8]) -> Option<Snapshot> {
-        let fields: Fields = ciborium::from_reader(body.strip_prefix(&[FORMAT])?).ok()?;
+        let fields: SnapshotFields = ciborium::from_reader(body.strip_prefix(&[FORMAT])?).ok()?;
         let ((address, local, first_ip), (is_secure, credential), texts, auto_observe, observations) = fields;
         let (parameters, links, lifetime, is_queue_mode) = texts;
         let (credential, proof) = match credential {
-            Some((hash, name, bytes)) => (Some(hash), Some(Proof { name, bytes: bytes.into_bytes().ok()? })),
+            Some((hash, name, bytes)) => {
+                (Some(hash), Some(DtlsCredential { name, bytes: bytes.into_bytes().ok()? }))
+            }
             None => (None, None),
         };
         let association = is_secure.then_some(NO_ASSOCIATION);
@@ -81,18 +84,18 @@ impl Snapshot {
         })
     }
 
-    pub fn observes(&self, token: Token) -> bool {
+    pub fn has_observation(&self, token: Token) -> bool {
         self.observations.iter().any(|(own, ..)| own.to_be_bytes() == token.as_bytes())
     }
 }
 
-pub fn pack(token: Token, order: &Order) -> Option<StoredObservation> {
+pub fn pack_observation(token: Token, order: &PreparedCommand) -> Option<StoredObservation> {
     let origin = order.origin.as_ref().map(|(topic, qos)| (topic.to_string(), *qos as u8));
     Some((u64::from_be_bytes(*token.as_bytes().first_chunk()?), order.command.json(), origin))
 }
 
-pub fn unpack((token, json, origin): StoredObservation) -> Option<(Token, Order)> {
+pub fn unpack_observation((token, json, origin): StoredObservation) -> Option<(Token, PreparedCommand)> {
     let (command, request) = Command::parse(json.as_bytes()).ok()?;
     let origin = origin.map(|(topic, qos)| (topic.into(), QoS::from_bits(qos).unwrap_or(QoS::AtMostOnce)));
-    Some((token.to_be_bytes().into(), Order { command, request, origin }))
+    Some((token.to_be_bytes().into(), PreparedCommand { command, request, origin }))
 }

@@ -1,53 +1,53 @@
-//! The registrations on their way to the store and back. A device learns of a change only when that is on the disk.
+//! Writes registrations to the store, and reads them back. A device learns of a change only when the change is on disk.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::Now;
 
 use super::snapshot::Snapshot;
-use super::store::{Query, Record, Store, address_hash, key_of, stable_hash};
+use super::store::{Query, Record, Store, address_hash, record_key, stable_hash};
 use crate::datagram::{Effects, Peer};
 use crate::session::SessionId;
 
 const POLL_MS: u64 = 1;
-/// Datagrams that wait for one write. The device repeats the messages whose replies are dropped.
+/// Maximum number of datagrams that wait for one write. Further replies are dropped, and the device repeats its messages.
 const HELD_MAX: usize = 256;
 
 /// The store, and the datagrams that wait for it.
 #[derive(Default)]
 pub struct Storage {
     pub store: Option<Box<dyn Store>>,
-    /// The restored devices that this node has not heard yet.
-    pub unheard: BTreeMap<SessionId, Source>,
-    /// The change of the present turn.
-    pub change: Option<Change>,
-    /// The writes that have not ended, and the number of the first one.
-    writes: VecDeque<(SessionId, Held)>,
+    /// The restored devices that have not contacted this node yet.
+    pub unheard: BTreeMap<SessionId, RecordVersion>,
+    /// The change to the registration of the device whose input is being handled.
+    pub change: Option<PendingWrite>,
+    /// The unfinished writes, oldest first. `first` is the sequence number of the oldest.
+    writes: VecDeque<(SessionId, WithheldDatagrams)>,
     first: u64,
-    /// The number of the last write of each device, while that has not ended.
+    /// The sequence number of each device's latest write, while that write is unfinished.
     latest: BTreeMap<SessionId, u64>,
     poll_at: Now,
 }
 
-type Held = Vec<(Peer, Box<[u8]>)>;
+type WithheldDatagrams = Vec<(Peer, Box<[u8]>)>;
 
-/// A write that begins at the end of the turn, and the datagrams that wait for it.
+/// A write that begins after the current input is handled, and the datagrams that wait for the write.
 #[derive(Default)]
-pub struct Change {
+pub struct PendingWrite {
     pub is_removal: bool,
-    pub held: Held,
+    pub held: WithheldDatagrams,
 }
 
 /// The version of a record that a device was restored from.
 #[derive(Clone, Copy, PartialEq)]
-pub struct Source {
+pub struct RecordVersion {
     pub home: u64,
     body_hash: u64,
 }
 
-impl Source {
-    pub fn of(record: &Record) -> Source {
-        Source { home: record.home, body_hash: stable_hash(&record.body) }
+impl RecordVersion {
+    pub fn from_record(record: &Record) -> RecordVersion {
+        RecordVersion { home: record.home, body_hash: stable_hash(&record.body) }
     }
 }
 
@@ -58,45 +58,45 @@ impl Storage {
         records.into_iter().filter_map(|record| Snapshot::decode(&record.body).map(|body| (record, body)))
     }
 
-    pub fn named(&self, name: &str) -> Option<(Record, Snapshot)> {
-        self.find(Query::Key(&key_of(name))).next()
+    pub fn find_by_name(&self, name: &str) -> Option<(Record, Snapshot)> {
+        self.find(Query::Key(&record_key(name))).next()
     }
 
-    /// Returns the device without DTLS that has last had the address of a peer.
-    pub fn at(&self, peer: &Peer) -> Option<(Record, Snapshot)> {
+    /// Returns the stored device without DTLS that most recently had the address of a peer.
+    pub fn find_by_address(&self, peer: &Peer) -> Option<(Record, Snapshot)> {
         let all = self.find(Query::Address(address_hash(peer.address())));
         all.filter(|(_, body)| body.peer.address() == peer.address()).max_by_key(|(record, _)| record.written)
     }
 
-    /// Has the device of this turn written at its end. Its datagrams wait from now on.
-    pub fn note_change(&mut self) {
+    /// Schedules a write of the current device after its input is handled. From now on its datagrams wait for that write.
+    pub fn schedule_write(&mut self) {
         if self.store.is_some() {
             self.change.get_or_insert_default();
         }
     }
 
-    /// The same, but its record is removed.
-    pub fn note_removal(&mut self) {
+    /// Schedules the removal of the current device's record. From now on its datagrams wait for that removal.
+    pub fn schedule_removal(&mut self) {
         if self.store.is_some() {
             self.change.get_or_insert_default().is_removal = true;
         }
     }
 
-    /// Has the record of an expired device removed, unless another node or an earlier run may have renewed it.
-    pub fn note_expiry(&mut self, session: SessionId, name: &str) {
+    /// Schedules the removal of an expired device's record, unless another node or an earlier run may have renewed it.
+    pub fn remove_expired_record(&mut self, session: SessionId, name: &str) {
         let home = self.store.as_ref().map(|store| store.home());
         if !self.unheard.contains_key(&session)
-            && self.named(name).is_some_and(|(record, _)| Some(record.home) == home)
+            && self.find_by_name(name).is_some_and(|(record, _)| Some(record.home) == home)
         {
-            self.note_removal();
+            self.schedule_removal();
         }
     }
 
-    /// Notes the first contact of a restored device, which makes this node its home.
-    pub fn note_contact(&mut self, session: SessionId) {
+    /// Records the first contact from a restored device, which makes this node the device's home node.
+    pub fn record_first_contact(&mut self, session: SessionId) {
         let home = self.store.as_ref().map(|store| store.home());
         if self.unheard.remove(&session).is_some_and(|source| Some(source.home) != home) {
-            self.note_change();
+            self.schedule_write();
         }
     }
 
@@ -116,19 +116,25 @@ impl Storage {
         }
     }
 
-    /// Begins a write, after which the datagrams are sent.
-    pub fn write(&mut self, session: SessionId, key: String, record: Option<Record>, held: Held) {
+    /// Begins a write to the store. The datagrams in `held` are sent when the write has finished.
+    pub fn write(
+        &mut self,
+        session: SessionId,
+        key: String,
+        record: Option<Record>,
+        held: WithheldDatagrams,
+    ) {
         let Some(store) = &mut self.store else { return };
         if let Some((source, record)) = self.unheard.get_mut(&session).zip(record.as_ref()) {
-            *source = Source::of(record);
+            *source = RecordVersion::from_record(record);
         }
         self.latest.insert(session, self.first + self.writes.len() as u64);
         self.writes.push_back((session, held));
         store.write(key, record);
     }
 
-    /// Frees the number of a session that has ended.
-    pub fn release(&mut self, session: SessionId) {
+    /// Forgets a session that has ended, so that its number can be reused.
+    pub fn forget_session(&mut self, session: SessionId) {
         self.latest.remove(&session);
         self.unheard.remove(&session);
     }

@@ -5,27 +5,27 @@ use std::net::SocketAddr;
 
 use siphasher::sip::SipHasher13;
 
-/// The length of the tag at the start of a key.
+/// The number of hexadecimal digits of the tag (hash of the endpoint name) at the start of a key.
 const TAG_DIGITS: usize = 8;
 
-/// One record for each endpoint name.
+/// The store of LwM2M registrations, with one record for each endpoint name.
 pub trait Store: Send {
     /// The [`Record::home`] of this node.
     fn home(&self) -> u64;
 
-    /// Returns the records that have not expired. The writes of this gateway count from their beginning.
+    /// Returns the records that have not expired. This gateway's own writes are visible as soon as they begin.
     fn find(&self, query: Query<'_>) -> Vec<Record>;
 
-    /// Begins to replace or remove a record. A full store removes it, and raises an alarm.
+    /// Begins to replace or remove a record. If the store is full, it removes the record instead, and raises an alarm.
     fn write(&mut self, key: String, record: Option<Record>);
 
-    /// Returns true once for each write that has ended, in their order.
+    /// Returns true once for each finished write, in the order of the writes.
     fn poll_written(&mut self) -> bool;
 
-    /// Back-pressure: too many writes have not ended.
+    /// Back-pressure: true if too many writes are unfinished.
     fn is_busy(&self) -> bool;
 
-    /// Returns whether the cluster has begun with release 0.4 or later; `None` while the node cannot tell.
+    /// Returns whether the cluster was first installed with release 0.4 or later; `None` while the node cannot tell.
     fn is_new_installation(&self) -> Option<bool>;
 
     /// Raises the alarm about a device that has registered under another name than that of its credential.
@@ -48,20 +48,20 @@ pub enum Query<'a> {
 pub struct Record {
     /// The tag of the endpoint name in hexadecimal, and the name.
     pub key: String,
-    /// The rest of the lifetime.
+    /// The remaining lifetime in milliseconds.
     pub left_ms: u64,
-    /// The node that has last heard the device, as the [`stable_hash`] of its name.
+    /// The home node, which the device has contacted last, as the [`stable_hash`] of the node's name.
     pub home: u64,
     /// A hash of the address of a device without DTLS; 0 if it has none.
     pub address: u32,
-    /// The store sets this. A later write has a higher number.
+    /// The version of the record, set by the store. A later write has a higher number.
     pub written: u64,
     /// The registration and its observations.
     pub body: Vec<u8>,
 }
 
 /// Returns the endpoint name in a key.
-pub fn name_in(key: &str) -> &str {
+pub fn name_from_key(key: &str) -> &str {
     key.get(TAG_DIGITS..).unwrap_or_default()
 }
 
@@ -72,16 +72,16 @@ pub fn stable_hash(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// The part of each token that finds its device on any node.
-pub(super) fn tag_of(name: &str) -> u32 {
+/// The tag of an endpoint name: a 32-bit hash. Each token contains the tag, so any node can find the token's device.
+pub(super) fn name_tag(name: &str) -> u32 {
     stable_hash(name.as_bytes()) as u32
 }
 
-pub(super) fn key_of(name: &str) -> String {
-    prefix_of(tag_of(name)) + name
+pub(super) fn record_key(name: &str) -> String {
+    key_prefix(name_tag(name)) + name
 }
 
-pub(super) fn prefix_of(tag: u32) -> String {
+pub(super) fn key_prefix(tag: u32) -> String {
     format!("{tag:0TAG_DIGITS$x}")
 }
 

@@ -10,69 +10,73 @@ use mqtt::{Now, QoS};
 
 use super::last_answers::LastAnswers;
 use super::objects::Objects;
-use super::order::{Failure, Order};
-use super::registration::{Pool, Registration};
+use super::order::{CommandFailure, PreparedCommand};
+use super::registration::{Registration, RegistrationTextPool};
 use super::storage::Storage;
-use super::store::tag_of;
-use super::topics::{Topic, Topics};
-use super::warnings::Warnings;
-use crate::allowance::Allowance;
+use super::store::name_tag;
+use super::topics::{DeviceTopic, TopicTemplates};
+use super::warnings::RateLimitedLog;
+use crate::allowance::AmplificationLimiter;
 use crate::coap::duplicates::Duplicates;
 use crate::coap::message::Token;
 use crate::datagram::{Effects, Peer};
 use crate::seed::{Map, Random, Seed};
-use crate::session::{End, Request, SessionId};
+use crate::session::{EndReason, Request, SessionId};
 
-/// Each device may hold so many bytes of commands, observations and blocks, whatever the others hold.
+/// Each device may use this many bytes for commands, observations and blocks, however much the other devices use.
 const DEVICE_BYTES_GRANTED: usize = 8 << 10;
-/// The limit of one device, unless four packets of the largest size need more.
+/// Maximum memory of one device in bytes. The limit is raised to four packets of the largest size if that is more.
 const DEVICE_BYTES_MAX: usize = 8 << 20;
-/// The limit of all devices, beyond their granted bytes.
+/// Maximum memory of all devices together, not counting the bytes that each device is guaranteed.
 const GATEWAY_BYTES_MAX: usize = 256 << 20;
-/// The bytes of a PUBLISH beside its topic and its payload.
+/// The bytes of a PUBLISH in addition to its topic and its payload.
 const PUBLISH_HEADER_BYTES: usize = 10;
 
-/// One input of one device.
-pub struct Turn<'a> {
+/// Everything that a device needs while it handles one input: its session, its endpoint, shared tables, the time, effects.
+pub struct DeviceEnvironment<'a> {
     pub session: SessionId,
     pub endpoint: &'a mut Endpoint,
-    pub shared: &'a mut Shared,
+    pub shared: &'a mut GatewayTables,
     pub now: Now,
     pub fx: &'a mut dyn Effects,
 }
 
-impl Turn<'_> {
+impl DeviceEnvironment<'_> {
     pub fn send(&mut self, datagram: &[u8]) {
         if self.endpoint.owns_address {
             self.shared.storage.send(self.session, &self.endpoint.peer, datagram, self.fx);
         }
     }
 
-    /// Makes the sender of a new message the address of the device. The caller has checked [`Peer::may_move_to`].
-    pub fn follow(&mut self, from: &Peer) {
+    /// Sets the device's address to the sender of a new message. The caller has checked [`Peer::may_move_to`].
+    pub fn update_address(&mut self, from: &Peer) {
         let Endpoint { peer, owns_address, phase, .. } = *self.endpoint;
-        // The address of a device with DTLS is of no use after a restart.
-        self.endpoint.has_moved |=
-            phase == Phase::Registered && from.association.is_none() && (peer != *from || !owns_address);
+        // The address of a DTLS device is not saved, because it is useless after a restart.
+        self.endpoint.has_moved |= phase == RegistrationPhase::Registered
+            && from.association.is_none()
+            && (peer != *from || !owns_address);
         self.endpoint.owns_address = true;
-        self.hear(Contact::Heard);
+        self.record_contact(ContactLevel::Heard);
         if self.endpoint.peer != *from {
             self.endpoint.peer = *from;
-            self.fx.follow(self.session, from);
+            self.fx.move_session(self.session, from);
         }
     }
 
-    /// Notes a sign of the device.
-    pub fn hear(&mut self, contact: Contact) {
-        if self.endpoint.contact == Contact::Restored {
-            self.shared.storage.note_contact(self.session);
+    /// Records a sign of life from the device.
+    pub fn record_contact(&mut self, contact: ContactLevel) {
+        if self.endpoint.contact == ContactLevel::Restored {
+            self.shared.storage.record_first_contact(self.session);
         }
         self.endpoint.contact = self.endpoint.contact.max(contact);
     }
 
-    /// Returns 32 random bits (RFC 7252 §5.3.1) and the tag of the name, which finds the device behind any port and on any node.
+    /// Returns a token of 32 random bits (RFC 7252 §5.3.1) and the name's tag, which identifies the device on any port and
+    /// any node.
     pub fn new_token(&mut self) -> Token {
-        ((self.shared.random.number() << 32) | u64::from(tag_of(&self.endpoint.name))).to_be_bytes().into()
+        ((self.shared.random.next_u64() << 32) | u64::from(name_tag(&self.endpoint.name)))
+            .to_be_bytes()
+            .into()
     }
 
     pub fn new_message_id(&mut self) -> u16 {
@@ -91,28 +95,28 @@ impl Turn<'_> {
             .saturating_sub(usize::from(self.endpoint.topic_bytes) + PUBLISH_HEADER_BYTES)
     }
 
-    pub fn publish(&mut self, topic: Topic, json: &[u8], packet_id: Option<u16>) {
-        let topic = self.shared.topics.fill(topic, &self.endpoint.name, self.endpoint.first_ip);
+    pub fn publish(&mut self, topic: DeviceTopic, json: &[u8], packet_id: Option<u16>) {
+        let topic = self.shared.topics.render(topic, &self.endpoint.name, self.endpoint.first_ip);
         self.fx.request(self.session, Request::publish(topic, json, packet_id));
     }
 
-    /// Returns whether the device may hold so many more bytes.
-    pub fn may_hold(&self, more: usize) -> bool {
+    /// Returns whether the memory limits allow the device to use `more` additional bytes.
+    pub fn has_memory_for(&self, more: usize) -> bool {
         let bytes = self.endpoint.held_bytes as usize + more;
         bytes <= DEVICE_BYTES_GRANTED
             || (bytes <= DEVICE_BYTES_MAX.max(4 * packet_bytes_max(self.fx.zone()))
                 && self.shared.held_bytes + more <= GATEWAY_BYTES_MAX)
     }
 
-    /// Records the bytes that the device holds now.
-    pub fn hold(&mut self, bytes: usize) {
+    /// Records the number of bytes of memory that the device uses now.
+    pub fn set_memory_used(&mut self, bytes: usize) {
         self.shared.held_bytes -= (self.endpoint.held_bytes as usize).saturating_sub(DEVICE_BYTES_GRANTED);
         self.shared.held_bytes += bytes.saturating_sub(DEVICE_BYTES_GRANTED);
         self.endpoint.held_bytes = bytes as u32;
     }
 
-    /// Counts and logs a command without an answer. Applications of 4.4 expect no uplink for it.
-    pub fn drop_order(&mut self, order: &Order, failure: Failure) {
+    /// Counts and logs a command that gets no answer. Applications written for EMQ X 4.4 expect no uplink message for it.
+    pub fn drop_prepared_command(&mut self, order: &PreparedCommand, failure: CommandFailure) {
         let origin = order.origin.as_ref().map(|(topic, qos)| (&**topic, *qos));
         self.drop_command(
             origin,
@@ -124,7 +128,7 @@ impl Turn<'_> {
     pub fn drop_command(
         &mut self,
         origin: Option<(&str, QoS)>,
-        Failure(loss, cause): Failure,
+        CommandFailure(loss, cause): CommandFailure,
         detail: impl Display,
     ) {
         if let Some((topic, qos)) = origin {
@@ -139,8 +143,8 @@ impl Turn<'_> {
     }
 }
 
-/// Returns the tag in a token from [`Turn::new_token`].
-pub fn tag_in(token: Token) -> Option<u32> {
+/// Returns the tag of the endpoint name from a token made by [`DeviceEnvironment::new_token`].
+pub fn tag_from_token(token: Token) -> Option<u32> {
     token.as_bytes().last_chunk().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
@@ -150,109 +154,110 @@ pub struct Endpoint {
     pub peer: Peer,
     /// False during the login, and once a NAT has given the port to another device. Commands then wait.
     pub owns_address: bool,
-    /// The value of `%a`. The topics stay the same when the device moves.
+    /// The IP address that replaces `%a` in topics. The topics stay the same when the device moves.
     pub first_ip: IpAddr,
-    pub phase: Phase,
+    pub phase: RegistrationPhase,
     pub registration: Registration,
     pub expires_at: Now,
     /// The end of `lwm2m.qmode_time_window`.
     pub awake_until: Now,
-    /// The number of its messages, which tells a wrapped message id from a duplicate.
+    /// The number of messages from the device, used to distinguish a wrapped message id from a duplicate.
     pub messages: u32,
-    pub contact: Contact,
-    /// The store has an earlier address, and may get the new one from this second on.
+    pub contact: ContactLevel,
+    /// True if the store has an earlier address. The new address may be written from the second `move_due_secs` on.
     pub has_moved: bool,
     pub move_due_secs: u32,
     held_bytes: u32,
-    /// The length of its longest topic.
+    /// The length of the device's longest uplink topic.
     topic_bytes: u16,
     message_id: u16,
     packet_id: u16,
 }
 
 impl Endpoint {
-    pub fn new(name: &str, peer: Peer, expires_at: Now, shared: &mut Shared) -> Endpoint {
-        let lengths = Topic::UPLINKS.map(|topic| shared.topics.fill(topic, name, peer.ip).len());
+    pub fn new(name: &str, peer: Peer, expires_at: Now, shared: &mut GatewayTables) -> Endpoint {
+        let lengths = DeviceTopic::UPLINKS.map(|topic| shared.topics.render(topic, name, peer.ip).len());
         Endpoint {
             name: name.into(),
             peer,
             owns_address: false,
             first_ip: peer.ip,
-            phase: Phase::LoggingIn,
+            phase: RegistrationPhase::LoggingIn,
             registration: Registration::default(),
             expires_at,
             awake_until: Now(0),
             messages: 0,
-            contact: Contact::Heard,
+            contact: ContactLevel::Heard,
             has_moved: false,
             move_due_secs: 0,
             held_bytes: 0,
             topic_bytes: lengths.into_iter().fold(0, usize::max).try_into().unwrap_or(u16::MAX),
-            message_id: shared.random.number() as u16,
+            message_id: shared.random.next_u64() as u16,
             packet_id: 0,
         }
     }
 }
 
-/// The strongest sign that the gateway has of a device.
+/// The strongest evidence that the gateway has that a device is reachable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Contact {
-    /// Only its record in the store.
+pub enum ContactLevel {
+    /// The device is known only from its record in the store.
     Restored,
-    /// A DTLS handshake, and no message over it.
+    /// The device has made a DTLS handshake, but has sent no message over the association.
     Handshake,
-    /// A message, whose address may be forged.
+    /// The device has sent a message, whose source address may be forged.
     Heard,
-    /// An answer, which proves that it receives at its IP address.
+    /// The device has answered a request, which proves that it receives at its IP address.
     Answered,
 }
 
 /// The steps of a registration.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Phase {
-    /// The login or the subscription to commands awaits its verdict.
+pub enum RegistrationPhase {
+    /// The login or the subscription to commands waits for the broker's answer.
     LoggingIn,
     /// Blocks of the registration are missing, or the broker has not confirmed its uplink.
     Admitted,
-    /// The device has got 2.01.
+    /// The device has received 2.01 Created.
     Registered,
-    /// The gateway removes the device after this turn.
-    Ended(End),
+    /// The gateway removes the device after the current input.
+    Ended(EndReason),
 }
 
 /// The settings and tables that all devices use.
-pub struct Shared {
-    /// The mount points that the broker has given, for the sessions that have one. The next login with the same number replaces it.
+pub struct GatewayTables {
+    /// The mount point that the broker has assigned to each session, if any. The next login with the same session id
+    /// replaces it.
     pub mounts: Map<SessionId, Box<str>>,
     pub settings: Arc<Lwm2m>,
     pub objects: Arc<Objects>,
-    pub topics: Topics,
+    pub topics: TopicTemplates,
     pub random: Random,
     pub duplicates: Duplicates,
-    pub registrations: Pool,
+    pub registrations: RegistrationTextPool,
     pub last_answers: LastAnswers,
-    /// The orders of `lwm2m.auto_observe`, by path.
-    pub automatic_orders: Map<String, Arc<Order>>,
-    pub warnings: Warnings,
-    pub allowance: Allowance,
+    /// The commands of `lwm2m.auto_observe`, by path.
+    pub automatic_orders: Map<String, Arc<PreparedCommand>>,
+    pub warnings: RateLimitedLog,
+    pub allowance: AmplificationLimiter,
     pub storage: Storage,
     held_bytes: usize,
 }
 
-impl Shared {
-    pub fn new(settings: Arc<Lwm2m>, objects: Arc<Objects>, seed: Seed) -> Shared {
-        Shared {
-            topics: Topics::new(&settings),
+impl GatewayTables {
+    pub fn new(settings: Arc<Lwm2m>, objects: Arc<Objects>, seed: Seed) -> GatewayTables {
+        GatewayTables {
+            topics: TopicTemplates::new(&settings),
             settings,
             objects,
             mounts: Map::with_hasher(seed),
             random: Random::new(seed),
             duplicates: Duplicates::new(seed),
-            registrations: Pool::new(seed),
+            registrations: RegistrationTextPool::new(seed),
             last_answers: LastAnswers::new(seed),
             automatic_orders: Map::with_hasher(seed),
-            warnings: Warnings::default(),
-            allowance: Allowance::new(seed),
+            warnings: RateLimitedLog::default(),
+            allowance: AmplificationLimiter::new(seed),
             storage: Storage::default(),
             held_bytes: 0,
         }
@@ -266,21 +271,27 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lwm2m::activity::Activity;
+    use crate::lwm2m::activity::DeviceActivity;
     use crate::recorder::Recorder;
 
     #[test]
     fn a_full_gateway_leaves_a_device_its_grant_and_recovers() {
-        let shared = &mut Shared::new(Arc::default(), Arc::new(Objects::standard()), Seed([7; 16]));
+        let shared = &mut GatewayTables::new(Arc::default(), Arc::new(Objects::standard()), Seed([7; 16]));
         let (peer, now) = (Peer::plain(([10, 0, 0, 1], 1).into(), 0), Now(0));
         let [endpoint, other] = &mut ["a", "b"].map(|name| Endpoint::new(name, peer, now, shared));
-        let turn = &mut Turn { session: SessionId(0), endpoint, shared, now, fx: &mut Recorder::default() };
-        turn.hold(GATEWAY_BYTES_MAX + DEVICE_BYTES_GRANTED);
+        let turn = &mut DeviceEnvironment {
+            session: SessionId(0),
+            endpoint,
+            shared,
+            now,
+            fx: &mut Recorder::default(),
+        };
+        turn.set_memory_used(GATEWAY_BYTES_MAX + DEVICE_BYTES_GRANTED);
         std::mem::swap(turn.endpoint, other);
-        assert!(turn.may_hold(DEVICE_BYTES_GRANTED) && !turn.may_hold(DEVICE_BYTES_GRANTED + 1));
+        assert!(turn.has_memory_for(DEVICE_BYTES_GRANTED) && !turn.has_memory_for(DEVICE_BYTES_GRANTED + 1));
         std::mem::swap(turn.endpoint, other);
-        Activity::default().abandon(turn);
+        DeviceActivity::default().abandon(turn);
         std::mem::swap(turn.endpoint, other);
-        assert!(turn.may_hold(DEVICE_BYTES_MAX));
+        assert!(turn.has_memory_for(DEVICE_BYTES_MAX));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::command::{Command, Operation};
 use super::content::Format;
-use super::content::entries::{Entries, Unreadable, quote};
+use super::content::entries::{ContentError, ContentWriter, append_json_string};
 use super::objects::Objects;
 use crate::coap::code::{self, BAD_REQUEST, CONTENT, TOO_LARGE, UNSUPPORTED_FORMAT};
 
@@ -37,21 +37,21 @@ impl Uplink {
 }
 
 /// Reports an empty ACK: the device has the command, and will answer later.
-pub fn ack(command: &Command) -> Vec<u8> {
+pub fn encode_ack(command: &Command) -> Vec<u8> {
     ["{", &command.own_fields, r#""msgType":"ack","data":"#, &command.data, "}"].concat().into()
 }
 
 /// Reports a response or a notification.
 ///
 /// Unreadable content gives the code 4.00, and content that would make the message exceed `bytes_max` gives 4.13.
-pub fn answer(command: &Command, response: &Response, objects: &Objects, bytes_max: usize) -> Uplink {
+pub fn from_response(command: &Command, response: &Response, objects: &Objects, bytes_max: usize) -> Uplink {
     let is_success = code::is_success(response.code);
     let mut json = Vec::with_capacity(192 + command.own_fields.len() + response.payload.len());
     append(&mut json, &["{", &command.own_fields]);
     let mut msg_type = command.msg_type();
     if let Some(number @ 1..) = response.observe
         && is_success
-        && command.observes()
+        && command.starts_observation()
     {
         msg_type = "notify";
         json.truncate(1 + command.notified_bytes);
@@ -60,14 +60,14 @@ pub fn answer(command: &Command, response: &Response, objects: &Objects, bytes_m
         json.push(b',');
     }
     append(&mut json, &[r#""msgType":""#, msg_type, r#"","data":{"reqPath":"#]);
-    quote(&mut json, command.path());
+    append_json_string(&mut json, command.path());
     let before_code = json.len();
     append_code(&mut json, response.code);
     let outcome = match command.kind.operation {
         Operation::Read | Operation::ReadComposite if is_success => {
             append_content(&mut json, bytes_max, |out| {
-                let format = response.format.map_or(Some(Format::Text), Format::numbered);
-                format.ok_or(Unreadable::Malformed)?.read(command.path(), response.payload, objects, out)
+                let format = response.format.map_or(Some(Format::Text), Format::from_number);
+                format.ok_or(ContentError::Malformed)?.read(command.path(), response.payload, objects, out)
             })
         }
         Operation::Discover if is_success => {
@@ -76,7 +76,7 @@ pub fn answer(command: &Command, response: &Response, objects: &Objects, bytes_m
         _ => Ok(()),
     };
     if let Err(code) = outcome {
-        // A copy frees the memory of the partial content.
+        // Copying, unlike truncating, frees the memory of the partial content.
         json = json.get(..before_code).unwrap_or_default().to_vec();
         append_code(&mut json, code);
     }
@@ -85,14 +85,19 @@ pub fn answer(command: &Command, response: &Response, objects: &Objects, bytes_m
 }
 
 /// Reports the values that a device has sent to `/dp`. The error is the CoAP code that refuses them.
-pub fn send(format: Option<u16>, payload: &[u8], objects: &Objects, bytes_max: usize) -> Result<Uplink, u8> {
+pub fn from_send_request(
+    format: Option<u16>,
+    payload: &[u8],
+    objects: &Objects,
+    bytes_max: usize,
+) -> Result<Uplink, u8> {
     let format =
-        format.and_then(Format::numbered).filter(|format| format.is_senml()).ok_or(UNSUPPORTED_FORMAT)?;
+        format.and_then(Format::from_number).filter(|format| format.is_senml()).ok_or(UNSUPPORTED_FORMAT)?;
     if payload.is_empty() {
         return Err(BAD_REQUEST);
     }
     let mut json = br#"{"msgType":"send","data":{"reqPath":"/""#.to_vec();
-    // With the fields of a notification, the application's code for that topic can read it.
+    // A Send gets the same fields as a notification, so an application that reads the notify topic can parse it.
     append_code(&mut json, CONTENT);
     append_content(&mut json, bytes_max, |out| format.read("/", payload, objects, out))?;
     json.extend(b"}}");
@@ -106,22 +111,22 @@ fn append(json: &mut Vec<u8>, parts: &[&str]) {
 fn append_content(
     json: &mut Vec<u8>,
     bytes_max: usize,
-    fill: impl FnOnce(&mut Entries) -> Result<(), Unreadable>,
+    fill: impl FnOnce(&mut ContentWriter) -> Result<(), ContentError>,
 ) -> Result<(), u8> {
     json.extend(br#","content":["#);
-    let outcome = fill(&mut Entries { json, bytes_max });
+    let outcome = fill(&mut ContentWriter { json, bytes_max });
     json.push(b']');
     match outcome {
         Ok(()) if json.len() + "}}".len() <= bytes_max => Ok(()),
-        Ok(()) | Err(Unreadable::TooLarge) => Err(TOO_LARGE),
-        Err(Unreadable::Malformed) => Err(BAD_REQUEST),
+        Ok(()) | Err(ContentError::TooLarge) => Err(TOO_LARGE),
+        Err(ContentError::Malformed) => Err(BAD_REQUEST),
     }
 }
 
-/// 4.4 cuts the links at the first comma only.
-fn append_links(json: &mut Vec<u8>, payload: &[u8]) -> Result<(), Unreadable> {
-    for part in str::from_utf8(payload).map_err(|_| Unreadable::Malformed)?.splitn(2, ',') {
-        quote(json, part);
+/// Appends the links as JSON strings. Like EMQ X 4.4, it splits the list at the first comma only.
+fn append_links(json: &mut Vec<u8>, payload: &[u8]) -> Result<(), ContentError> {
+    for part in str::from_utf8(payload).map_err(|_| ContentError::Malformed)?.splitn(2, ',') {
+        append_json_string(json, part);
         json.push(b',');
     }
     json.pop();
@@ -138,7 +143,7 @@ fn append_code(json: &mut Vec<u8>, code: u8) {
         (2, 5) => "content",
         (2, 31) => "continue",
         (4, 0) => "bad_request",
-        // This is the spelling of 4.4.
+        // The misspelling is deliberate: EMQ X 4.4 has it.
         (4, 1) => "uauthorized",
         (4, 2) => "bad_option",
         (4, 3) => "forbidden",

@@ -6,17 +6,17 @@ use std::fmt::Display;
 use mqtt::Now;
 
 const PERIOD_MS: u64 = 60_000;
-/// For each cause and period. Further lines have the level `debug`.
+/// Maximum number of warnings for each cause in one period. Further lines have the level `debug`.
 const WARNINGS_MAX: u64 = 10;
 
-/// The number of lines in the current period, by cause.
+/// A rate limit for warnings: the number of lines logged in the current period, by cause.
 #[derive(Default)]
-pub struct Warnings {
+pub struct RateLimitedLog {
     counts: BTreeMap<&'static str, u64>,
     period_end: Now,
 }
 
-impl Warnings {
+impl RateLimitedLog {
     /// Logs an event. `detail` must contain no value of a command or a query, because that may be a secret.
     pub fn log(&mut self, event: &str, cause: &'static str, name: &str, detail: impl Display, now: Now) {
         if now >= self.period_end {

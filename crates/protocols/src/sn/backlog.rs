@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// A datagram counts as its length and these bytes.
+/// The overhead that is added to the length of each datagram when memory is counted.
 const ENTRY_BYTES: usize = 32;
 const BYTES_MAX: usize = 256 << 10;
 

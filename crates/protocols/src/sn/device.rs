@@ -5,62 +5,64 @@ use mqtt::{Now, QoS};
 
 use super::backlog::Backlog;
 use super::handshakes::Handshake;
-use super::incoming::{self, Incoming};
-use super::io::{GATEWAY_BYTES_MAX, Io};
-use super::outgoing::{self, Outgoing, Pace};
-use super::packet::{Flags, Packet, client_text, code};
-use super::repeats::Repeats;
+use super::incoming::{self, IncomingRequests};
+use super::io::{DeviceIo, GATEWAY_BYTES_MAX};
+use super::outgoing::{self, OutgoingMessages, SendPace};
+use super::packet::{Flags, Packet, client_id_text, code};
+use super::repeats::DuplicateDetector;
 use super::sleep;
-use super::topics::Topics;
-use super::trust::Trust;
+use super::topics::TopicIdTable;
+use super::trust::AddressVerification;
 use super::will::WillParts;
 use crate::datagram::Peer;
-use crate::session::{End, Event, Loss, Request, SessionId};
+use crate::session::{EndReason, Event, LossReason, Request, SessionId};
 
-/// The limit on datagrams that wait for logins, and the bytes that each login may hold beyond it.
-const STRANGERS_BYTES_MAX: usize = 16 << 20;
-const STRANGER_BYTES_GRANTED: usize = 1 << 10;
-/// Messages with QoS 1 and 2 are not dropped for memory. From here on they end the connection, and stay in its session.
+/// Maximum bytes of all datagrams that wait for logins, and the bytes that each login may use even when that limit is
+/// reached.
+const UNVERIFIED_BYTES_MAX: usize = 16 << 20;
+const UNVERIFIED_BYTES_GRANTED: usize = 1 << 10;
+/// Above this memory use of the gateway, a QoS 1 or 2 message is not dropped but ends the connection, and stays in the
+/// session.
 const INFLIGHT_BYTES_MAX: usize = 4 * GATEWAY_BYTES_MAX;
 
 pub struct Device {
     pub peer: Peer,
-    pub reach: Reach,
+    pub reach: Reachability,
     pub client_id: Box<str>,
     pub state: State,
-    /// Its memory, as the gateway has counted it.
+    /// The memory of the device in bytes, as it is included in the gateway's total.
     pub counted_bytes: u32,
-    pub trust: Trust,
-    /// Its login stands for a PINGREQ, and so gets no CONNACK.
+    pub trust: AddressVerification,
+    /// True if the login was started by a PINGREQ of a sleeping device, and so gets no CONNACK.
     pub is_waking: bool,
     flags: Flags,
     keep_alive: u16,
     heard_at: Now,
-    probe: Probe,
-    topics: Topics,
-    incoming: Incoming,
-    outgoing: Option<Box<Outgoing>>,
+    probe: PendingMessagesProbe,
+    topics: TopicIdTable,
+    incoming: IncomingRequests,
+    outgoing: Option<Box<OutgoingMessages>>,
     backlog: Option<Box<Backlog>>,
     will: Option<Box<WillParts>>,
 }
 
-/// The meaning of a device's `peer`.
+/// Says whether a device can be reached at the address in its `peer` field.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum Reachability {
     Attached,
-    /// Another device has spoken from there since.
+    /// Another device has sent from that address since.
     Displaced,
-    /// The device stands for all senders of QoS -1 at that IP address, and gets nothing.
+    /// A pseudo-device that stands for all senders of QoS -1 at that IP address. Nothing is sent to it.
     Connectionless,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// `displaced` had the address before, and gets it back if the login fails.
+    /// The login is pending. `displaced` is the device that had the address before, and gets it back if the login fails.
     LoggingIn {
         displaced: Option<SessionId>,
     },
-    /// The device has said nothing since its CONNACK, which may be lost.
+    /// The device has sent nothing since its CONNACK, which may have been lost.
     Accepted,
     Active,
     Asleep {
@@ -71,19 +73,19 @@ pub enum State {
     },
 }
 
-/// The Ping that asks the broker whether more waits for a device that is awake.
+/// The state of the Ping that checks whether the broker has more messages for a device that has woken up.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Probe {
+enum PendingMessagesProbe {
     None,
     Sent,
-    /// A message has come since, and more may wait behind it.
+    /// A message has arrived since the Ping was sent, and more may be queued behind it.
     Outdated,
 }
 
 impl Device {
     pub fn new(
         peer: Peer,
-        reach: Reach,
+        reach: Reachability,
         handshake: Handshake,
         displaced: Option<SessionId>,
         now: Now,
@@ -94,17 +96,17 @@ impl Device {
             client_id: handshake.client_id,
             state: State::LoggingIn { displaced },
             counted_bytes: 0,
-            trust: Trust::NEW,
+            trust: AddressVerification::NEW,
             is_waking: handshake.is_wake_up,
             flags: handshake.flags,
             keep_alive: handshake.keep_alive,
             heard_at: now,
-            probe: Probe::None,
-            topics: Topics::default(),
-            incoming: Incoming::default(),
+            probe: PendingMessagesProbe::None,
+            topics: TopicIdTable::default(),
+            incoming: IncomingRequests::default(),
             outgoing: None,
             backlog: None,
-            will: handshake.will.and_then(WillParts::boxed),
+            will: handshake.will.and_then(WillParts::boxed_unless_empty),
         }
     }
 
@@ -116,14 +118,14 @@ impl Device {
         matches!(self.state, State::Asleep { .. } | State::Awake { .. })
     }
 
-    /// Returns whether a CONNECT only asks again for the CONNACK.
-    pub fn is_repeated_by(&self, new: &Handshake) -> bool {
+    /// Returns whether a CONNECT is only a retransmission, sent because the CONNACK was lost.
+    pub fn is_repeated_connect(&self, new: &Handshake) -> bool {
         self.state == State::Accepted
             && (self.flags, self.keep_alive, &self.client_id) == (new.flags, new.keep_alive, &new.client_id)
     }
 
     /// Answers a CONNECT without a new login.
-    pub fn reconnect(&mut self, handshake: Handshake, io: &mut Io<'_>) {
+    pub fn reconnect(&mut self, handshake: Handshake, io: &mut DeviceIo<'_>) {
         if handshake
             .will
             .is_some_and(|will| !io.fx.has_capacity(io.session) || self.set_will(will, io) != code::ACCEPTED)
@@ -131,20 +133,20 @@ impl Device {
             return io.send(Packet::Connack { code: code::CONGESTION });
         }
         (self.flags, self.keep_alive) = (handshake.flags, handshake.keep_alive);
-        // The device may have restarted, and then counts its messages anew.
-        self.incoming.repeats = Repeats::default();
-        self.accept(io);
+        // The device may have restarted, and then reuses its message ids.
+        self.incoming.repeats = DuplicateDetector::default();
+        self.accept_connect(io);
     }
 
-    pub fn accept(&mut self, io: &mut Io<'_>) {
+    pub fn accept_connect(&mut self, io: &mut DeviceIo<'_>) {
         (self.state, self.heard_at) = (State::Accepted, io.now);
         self.topics.end_sleep(io);
         io.send(Packet::Connack { code: code::ACCEPTED });
-        self.hurry();
+        self.retransmit_now();
     }
 
-    /// Sends the datagrams that have waited for the disk. A sleep begins only with its answer.
-    pub fn release(&mut self, held: &[Vec<u8>], io: &mut Io<'_>) {
+    /// Sends the datagrams that have waited for a write to disk. A sleep period starts only when its confirmation is sent.
+    pub fn send_withheld(&mut self, held: &[Vec<u8>], io: &mut DeviceIo<'_>) {
         held.iter().filter_map(|datagram| Packet::decode(datagram)).for_each(|packet| io.send(packet));
         if let State::Asleep { .. } = self.state {
             self.heard_at = io.now;
@@ -152,14 +154,19 @@ impl Device {
     }
 
     /// Sends an unanswered packet again without waiting for its timer.
-    pub fn hurry(&mut self) {
+    pub fn retransmit_now(&mut self) {
         if let Some(outgoing) = &mut self.outgoing {
-            outgoing.hurry();
+            outgoing.retransmit_now();
         }
     }
 
-    pub fn receive(&mut self, packet: Packet<'_>, datagram: &[u8], io: &mut Io<'_>) -> Result<(), End> {
-        io.trust.note_datagram(datagram.len());
+    pub fn receive(
+        &mut self,
+        packet: Packet<'_>,
+        datagram: &[u8],
+        io: &mut DeviceIo<'_>,
+    ) -> Result<(), EndReason> {
+        io.trust.credit_received_datagram(datagram.len());
         if self.state == State::Accepted {
             self.state = State::Active;
         }
@@ -175,26 +182,29 @@ impl Device {
                 self.outgoing.get_or_insert_default().receive(packet, &mut self.topics, io);
             }
         } else if self.backlog.is_none() && self.is_ready_for(packet, io) {
-            return self.serve(packet, io);
+            return self.handle_packet(packet, io);
         } else if self.is_logging_in() {
-            let fits = io.shared.stranger_bytes < STRANGERS_BYTES_MAX
-                || io.bytes + datagram.len() <= STRANGER_BYTES_GRANTED;
+            let fits = io.shared.unverified_bytes < UNVERIFIED_BYTES_MAX
+                || io.bytes + datagram.len() <= UNVERIFIED_BYTES_GRANTED;
             if !(fits && self.backlog.get_or_insert_default().push(datagram)) {
                 tracing::debug!(peer = %self.peer.address(), "too many MQTT-SN datagrams wait for a login");
             }
-        } else if !(io.may_grow(datagram.len()) && self.backlog.get_or_insert_default().push(datagram)) {
-            incoming::shed(packet, &self.topics, io);
+        } else if !(io.has_memory_for(datagram.len()) && self.backlog.get_or_insert_default().push(datagram))
+        {
+            incoming::refuse_congested(packet, &self.topics, io);
         }
         Ok(())
     }
 
-    fn is_ready_for(&self, packet: Packet<'_>, io: &mut Io<'_>) -> bool {
+    fn is_ready_for(&self, packet: Packet<'_>, io: &mut DeviceIo<'_>) -> bool {
         !self.is_logging_in()
             && !io.is_saving()
             && match packet {
                 Packet::Pingreq { .. } => true,
                 // Otherwise the next connection would begin with a PUBREL that the device does not expect.
-                Packet::Disconnect { .. } if self.outgoing.as_deref().is_some_and(Outgoing::owes_pubcomp) => {
+                Packet::Disconnect { .. }
+                    if self.outgoing.as_deref().is_some_and(OutgoingMessages::owes_pubcomp) =>
+                {
                     false
                 }
                 Packet::Disconnect { .. } => self.incoming.is_idle(),
@@ -202,24 +212,24 @@ impl Device {
             }
     }
 
-    fn serve(&mut self, packet: Packet<'_>, io: &mut Io<'_>) -> Result<(), End> {
+    fn handle_packet(&mut self, packet: Packet<'_>, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         match (packet, self.state) {
-            // A NAT may have given the port of a sleeper to another device.
+            // A NAT may have given the port of a sleeping device to another device.
             (_, State::Asleep { .. }) if packet.needs_connection() => io.send(Packet::DISCONNECT),
             (Packet::Pingreq { client_id }, State::Asleep { seconds } | State::Awake { seconds }) => {
-                if *client_text(client_id) == *self.client_id {
+                if *client_id_text(client_id) == *self.client_id {
                     (self.state, self.heard_at) = (State::Awake { seconds }, io.now);
-                    self.hurry();
+                    self.retransmit_now();
                 }
             }
             (Packet::Pingreq { .. }, _) => io.send(Packet::Pingresp),
             (Packet::Disconnect { sleep_seconds }, _) => {
                 if let Some(seconds @ 1..) = sleep_seconds {
-                    self.topics.note_sleep(seconds, self.will.as_deref(), io);
+                    self.topics.record_sleep(seconds, self.will.as_deref(), io);
                 }
                 io.send(Packet::DISCONNECT);
                 (self.state, self.heard_at) =
-                    (State::Asleep { seconds: sleep_seconds.ok_or(End::Normal)? }, io.now);
+                    (State::Asleep { seconds: sleep_seconds.ok_or(EndReason::Normal)? }, io.now);
             }
             (Packet::WillTopicUpd { flags, topic }, _) => {
                 let payload = self.will.as_ref().and_then(|old| old.payload.clone());
@@ -232,8 +242,10 @@ impl Device {
                 let code = self.set_will(WillParts { payload: Some(payload.into()), ..old }, io);
                 io.send(Packet::WillMsgResp { code });
             }
-            // EMQ X 4.4 does not retain these either.
-            (Packet::Publish { flags, topic_id, id, payload }, _) if self.reach == Reach::Connectionless => {
+            // QoS -1 messages are not retained, as in EMQ X 4.4.
+            (Packet::Publish { flags, topic_id, id, payload }, _)
+                if self.reach == Reachability::Connectionless =>
+            {
                 let flags = flags.with(Flags::RETAIN, false);
                 self.incoming.receive(Packet::Publish { flags, topic_id, id, payload }, &mut self.topics, io);
             }
@@ -242,54 +254,57 @@ impl Device {
         Ok(())
     }
 
-    /// Returns the code for the device.
-    fn set_will(&mut self, will: WillParts, io: &mut Io<'_>) -> u8 {
+    /// Replaces the will, and returns the MQTT-SN return code for the device.
+    fn set_will(&mut self, will: WillParts, io: &mut DeviceIo<'_>) -> u8 {
         if !will.is_valid(io.fx.zone()) {
             return code::NOT_SUPPORTED;
         }
-        if will.bytes() > self.will.as_deref().map_or(0, WillParts::bytes) && !io.may_grow(will.bytes()) {
+        if will.bytes() > self.will.as_deref().map_or(0, WillParts::bytes) && !io.has_memory_for(will.bytes())
+        {
             return code::CONGESTION;
         }
-        io.request(Request::SetWill(will.whole()));
-        self.will = will.boxed();
-        if let Some(sleep) = self.topics.sleep() {
-            self.topics.note_sleep(sleep.seconds, self.will.as_deref(), io);
+        io.request(Request::SetWill(will.complete_will()));
+        self.will = will.boxed_unless_empty();
+        if let Some(sleep) = self.topics.last_sleep() {
+            self.topics.record_sleep(sleep.seconds, self.will.as_deref(), io);
         }
         code::ACCEPTED
     }
 
-    pub fn handle(&mut self, event: Event<'_>, io: &mut Io<'_>) -> Result<(), End> {
+    pub fn handle(&mut self, event: Event<'_>, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         match event {
             Event::Connected { session_present, .. } if self.is_waking => {
-                return self.wake(session_present, io);
+                return self.resume_sleeping_session(session_present, io);
             }
-            Event::Connected { session_present, .. } => return self.begin(session_present, io),
-            // The node may subscribe for each of its clients.
-            Event::Message(_) if self.reach == Reach::Connectionless => {}
+            Event::Connected { session_present, .. } => return self.start_session(session_present, io),
+            // The node may add subscriptions for each of its clients, but nothing can be sent to senders of QoS -1.
+            Event::Message(_) if self.reach == Reachability::Connectionless => {}
             Event::Message(message) => {
                 if message.qos > QoS::AtMostOnce {
                     if io.shared.bytes > INFLIGHT_BYTES_MAX
-                        && !io.may_grow(message.topic.len() + message.payload.len())
+                        && !io.has_memory_for(message.topic.len() + message.payload.len())
                     {
-                        return Err(End::Lost);
+                        return Err(EndReason::Lost);
                     }
-                    if self.probe == Probe::Sent {
-                        self.probe = Probe::Outdated;
+                    if self.probe == PendingMessagesProbe::Sent {
+                        self.probe = PendingMessagesProbe::Outdated;
                     }
                 }
                 self.deliver(&message, io)?;
             }
             Event::Ack { kind: AckKind::Pubrel, packet_id, .. } => {
-                self.outgoing.get_or_insert_default().release(packet_id, io)
+                self.outgoing.get_or_insert_default().handle_broker_pubrel(packet_id, io)
             }
             Event::Ack { kind: AckKind::Puback | AckKind::Pubrec, .. } => {
                 self.incoming.handle(event, &mut self.topics, io);
-                // The held messages must leave before a DISCONNECT in the backlog is served.
-                self.end_hold(io)?;
+                // Messages that waited for this acknowledgement must be sent before a DISCONNECT in the backlog is handled.
+                self.release_held_messages(io)?;
             }
             Event::Pong => {
-                let probe = std::mem::replace(&mut self.probe, Probe::None);
-                if let (Probe::Sent, State::Awake { seconds }, None) = (probe, self.state, &self.outgoing) {
+                let probe = std::mem::replace(&mut self.probe, PendingMessagesProbe::None);
+                if let (PendingMessagesProbe::Sent, State::Awake { seconds }, None) =
+                    (probe, self.state, &self.outgoing)
+                {
                     io.send(Packet::Pingresp);
                     (self.state, self.heard_at) = (State::Asleep { seconds }, io.now);
                 }
@@ -299,75 +314,82 @@ impl Device {
         Ok(())
     }
 
-    fn deliver(&mut self, message: &Publish<'_>, io: &mut Io<'_>) -> Result<(), End> {
+    fn deliver(&mut self, message: &Publish<'_>, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         // In EMQ X 4.4 a PUBACK precedes the echo of its message and any reply. Blocking firmware relies on that.
-        if self.incoming.awaits_confirmation() {
+        if self.incoming.awaits_publish_ack() {
             if outgoing::has_memory_for(message, io) {
                 let outgoing = self.outgoing.get_or_insert_default();
                 outgoing.push(message, io);
-                outgoing.hold(io);
+                outgoing.pause_for_ack(io);
                 return Ok(());
             }
-            self.end_hold(io)?;
+            self.release_held_messages(io)?;
         }
-        let is_next = self.is_listening(io) && !self.outgoing.as_deref().is_some_and(Outgoing::is_blocked);
-        if !(is_next && outgoing::send_at_once(message, &self.topics, io)) {
+        let is_next = self.can_receive_messages(io)
+            && !self.outgoing.as_deref().is_some_and(OutgoingMessages::is_blocked);
+        if !(is_next && outgoing::try_send_directly(message, &self.topics, io)) {
             self.outgoing.get_or_insert_default().push(message, io);
         }
         Ok(())
     }
 
-    /// Sends the messages that have waited for a confirmation.
-    fn end_hold(&mut self, io: &mut Io<'_>) -> Result<(), End> {
+    /// Sends the outgoing messages that have waited for the acknowledgement of the device's own PUBLISH.
+    fn release_held_messages(&mut self, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         let Some(outgoing) = &mut self.outgoing else { return Ok(()) };
-        outgoing.proceed();
+        outgoing.end_pause();
         self.flush(io)
     }
 
-    fn flush(&mut self, io: &mut Io<'_>) -> Result<(), End> {
-        if self.is_listening(io)
+    fn flush(&mut self, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
+        if self.can_receive_messages(io)
             && let Some(outgoing) = &mut self.outgoing
         {
-            let pace = if let State::Awake { .. } = self.state { Pace::InBatches } else { Pace::AtOnce };
+            let pace =
+                if let State::Awake { .. } = self.state { SendPace::InBatches } else { SendPace::AtOnce };
             outgoing.flush(pace, &mut self.topics, io)?;
         }
         Ok(())
     }
 
-    fn begin(&mut self, session_present: bool, io: &mut Io<'_>) -> Result<(), End> {
+    fn start_session(&mut self, session_present: bool, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         self.topics = if self.flags.has(Flags::CLEAN) || self.client_id.is_empty() {
-            Topics::clean(&self.client_id, io)
+            TopicIdTable::for_clean_session(&self.client_id, io)
         } else {
-            Topics::load(&self.client_id, session_present, io)
+            TopicIdTable::load(&self.client_id, session_present, io)
         };
-        if self.reach != Reach::Connectionless && !io.may_grow(0) {
+        if self.reach != Reachability::Connectionless && !io.has_memory_for(0) {
             io.shared.storage.forget(io.session);
             io.send(Packet::Connack { code: code::CONGESTION });
-            return Err(End::Normal);
+            return Err(EndReason::Normal);
         }
-        self.outgoing = io.shared.settings.subs_resume.then(|| Box::new(Outgoing::resuming(&self.topics)));
-        self.accept(io);
+        self.outgoing =
+            io.shared.settings.subs_resume.then(|| Box::new(OutgoingMessages::for_subs_resume(&self.topics)));
+        self.accept_connect(io);
         if self.backlog.is_some() {
             self.state = State::Active;
         }
         Ok(())
     }
 
-    /// Goes on with a sleep that has begun at another node, or before a restart.
-    fn wake(&mut self, session_present: bool, io: &mut Io<'_>) -> Result<(), End> {
+    /// Resumes the session of a device that went to sleep on another node, or before a restart.
+    fn resume_sleeping_session(
+        &mut self,
+        session_present: bool,
+        io: &mut DeviceIo<'_>,
+    ) -> Result<(), EndReason> {
         if session_present {
-            self.topics = Topics::load(&self.client_id, true, io);
+            self.topics = TopicIdTable::load(&self.client_id, true, io);
         }
-        let Some(sleep) = self.topics.sleep().filter(|_| io.may_grow(0)) else {
+        let Some(sleep) = self.topics.last_sleep().filter(|_| io.has_memory_for(0)) else {
             io.send(Packet::DISCONNECT);
-            return Err(if session_present { End::Normal } else { End::Unwanted });
+            return Err(if session_present { EndReason::Normal } else { EndReason::Unwanted });
         };
         (self.state, self.heard_at) = (State::Awake { seconds: sleep.seconds }, io.now);
         Ok(())
     }
 
-    /// Does all that has become possible or due. Returns the time for the next call.
-    pub fn advance(&mut self, io: &mut Io<'_>) -> Result<Option<Now>, End> {
+    /// Handles waiting datagrams, checks timeouts and sends queued messages. Returns the time for the next call.
+    pub fn advance(&mut self, io: &mut DeviceIo<'_>) -> Result<Option<Now>, EndReason> {
         while self
             .backlog
             .as_deref()
@@ -377,7 +399,7 @@ impl Device {
             && let Some(datagram) = self.backlog.as_deref_mut().and_then(Backlog::pop)
             && let Some(packet) = Packet::decode(&datagram)
         {
-            self.serve(packet, io)?;
+            self.handle_packet(packet, io)?;
         }
         self.backlog.take_if(|backlog| backlog.first().is_none());
         let deadline = self.deadline(io);
@@ -387,69 +409,76 @@ impl Device {
         let is_awake = matches!(self.state, State::Awake { .. });
         self.flush(io)?;
         self.outgoing.take_if(|outgoing| outgoing.is_idle());
-        if is_awake && self.outgoing.is_none() && self.probe == Probe::None {
+        if is_awake && self.outgoing.is_none() && self.probe == PendingMessagesProbe::None {
             io.request(Request::Ping);
-            self.probe = Probe::Sent;
+            self.probe = PendingMessagesProbe::Sent;
         }
         io.shared.storage.save(io.session, &self.client_id, || self.topics.encode());
         self.incoming.repeats.expire(io.now);
-        let retry_at = self.outgoing.as_deref().filter(|_| self.is_listening(io)).and_then(Outgoing::wake_at);
+        let retry_at = self
+            .outgoing
+            .as_deref()
+            .filter(|_| self.can_receive_messages(io))
+            .and_then(OutgoingMessages::wake_at);
         Ok([deadline.map(|(at, _)| at), retry_at, self.incoming.repeats.wake_at(io.now)]
             .into_iter()
             .flatten()
             .min())
     }
 
-    /// Messages also wait for a SUBACK, which tells the device their topic id.
-    fn is_listening(&self, io: &Io<'_>) -> bool {
-        self.reach == Reach::Attached
+    /// Returns whether messages may be sent to the device now. They also wait for a SUBACK, which tells the device their
+    /// topic id.
+    fn can_receive_messages(&self, io: &DeviceIo<'_>) -> bool {
+        self.reach == Reachability::Attached
             && !matches!(self.state, State::Asleep { .. })
             && !self.incoming.awaits_suback()
             && !io.is_saving()
     }
 
-    /// The time at which silence ends the session.
-    fn deadline(&self, io: &Io<'_>) -> Option<(Now, End)> {
+    /// The time at which the session ends if the device sends nothing, and the reason for that end.
+    fn deadline(&self, io: &DeviceIo<'_>) -> Option<(Now, EndReason)> {
         let (ms, end) = match self.state {
             State::LoggingIn { .. } => return None,
             State::Asleep { .. } if io.is_saving() => return None,
-            State::Asleep { seconds } => (sleep::limit_ms(seconds), End::Overslept),
-            State::Awake { seconds } => (sleep::limit_ms(seconds).max(2 * io.retry_ms()), End::Overslept),
-            _ if self.reach == Reach::Connectionless && self.backlog.is_none() => {
-                (io.shared.settings.idle_timeout.as_millis() as u64, End::Normal)
+            State::Asleep { seconds } => (sleep::timeout_ms(seconds), EndReason::Overslept),
+            State::Awake { seconds } => {
+                (sleep::timeout_ms(seconds).max(2 * io.retry_ms()), EndReason::Overslept)
+            }
+            _ if self.reach == Reachability::Connectionless && self.backlog.is_none() => {
+                (io.shared.settings.idle_timeout.as_millis() as u64, EndReason::Normal)
             }
             _ if self.keep_alive == 0 => return None,
             _ => (
                 (f64::from(self.keep_alive) * 2_000.0 * io.fx.zone().keepalive_backoff) as u64,
-                End::TimedOut,
+                EndReason::TimedOut,
             ),
         };
         Some((self.heard_at.plus(ms), end))
     }
 
-    /// Reports the messages that end with the connection, and closes that.
-    pub fn close(&mut self, end: End, io: &mut Io<'_>) {
+    /// Closes the connection, and reports the messages that are lost with it.
+    pub fn close(&mut self, end: EndReason, io: &mut DeviceIo<'_>) {
         io.shared.storage.forget(io.session);
-        if end == End::Lost {
+        if end == EndReason::Lost {
             io.send(Packet::DISCONNECT);
         }
         io.peer = None;
-        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest(Loss::Expired, io)) {}
+        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest(LossReason::Expired, io)) {}
         while !self.is_logging_in()
             && let Some(datagram) = self.backlog.as_deref_mut().and_then(Backlog::pop)
             && let Some(packet) = Packet::decode(&datagram)
         {
-            incoming::shed(packet, &self.topics, io);
+            incoming::refuse_congested(packet, &self.topics, io);
         }
         io.fx.close(io.session, end);
     }
 
-    /// The memory whose size the device or its messages decide.
+    /// The bytes of variable-size memory that the device and its messages use.
     pub fn bytes(&self) -> usize {
         self.client_id.len()
             + self.topics.bytes()
             + self.incoming.repeats.bytes()
-            + self.outgoing.as_deref().map_or(0, Outgoing::bytes)
+            + self.outgoing.as_deref().map_or(0, OutgoingMessages::bytes)
             + self.backlog.as_deref().map_or(0, Backlog::bytes)
             + self.will.as_deref().map_or(0, WillParts::bytes)
     }

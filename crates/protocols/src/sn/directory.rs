@@ -1,4 +1,4 @@
-//! The devices of the gateway by session, address and client id. The indexes hold only numbers.
+//! The devices of the gateway by session, address and client id. The indexes hold only session ids.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -7,27 +7,27 @@ use std::net::IpAddr;
 use hashbrown::HashTable;
 use slab::Slab;
 
-use super::device::{Device, Reach};
+use super::device::{Device, Reachability};
 use crate::datagram::Peer;
 use crate::seed::Seed;
 use crate::session::SessionId;
 
-/// IP addresses with a session for QoS -1.
+/// Maximum number of IP addresses that have a session for QoS -1.
 const CONNECTIONLESS_MAX: usize = 10_000;
 
-pub struct Directory {
+pub struct DeviceDirectory {
     seed: Seed,
     devices: Slab<Device>,
-    /// The attached devices.
+    /// The devices that own their address, indexed by that address.
     by_peer: HashTable<SessionId>,
     /// The latest login of each client id.
     by_client: HashTable<SessionId>,
     connectionless: BTreeMap<IpAddr, SessionId>,
 }
 
-impl Directory {
-    pub fn new(seed: Seed) -> Directory {
-        Directory {
+impl DeviceDirectory {
+    pub fn new(seed: Seed) -> DeviceDirectory {
+        DeviceDirectory {
             seed,
             devices: Slab::new(),
             by_peer: HashTable::new(),
@@ -36,7 +36,7 @@ impl Directory {
         }
     }
 
-    /// The number that the next device gets.
+    /// The session id that the next device gets.
     pub fn next_session(&self) -> SessionId {
         SessionId(self.devices.vacant_key() as u32)
     }
@@ -44,10 +44,10 @@ impl Directory {
     pub fn insert(&mut self, device: Device) {
         let (session, peer, reach) = (self.next_session(), device.peer, device.reach);
         self.devices.insert(device);
-        if reach == Reach::Connectionless {
+        if reach == Reachability::Connectionless {
             self.connectionless.insert(peer.ip, session);
         } else {
-            self.attach(session, &peer);
+            self.assign_address(session, &peer);
         }
     }
 
@@ -55,42 +55,42 @@ impl Directory {
         self.devices.get_mut(session.0 as usize)
     }
 
-    pub fn at(&self, peer: &Peer) -> Option<(SessionId, &Device)> {
+    pub fn find_by_peer(&self, peer: &Peer) -> Option<(SessionId, &Device)> {
         self.find(&self.by_peer, self.seed.hash_one(peer.address()), |device| device.peer == *peer)
     }
 
-    pub fn named(&self, client_id: &[u8]) -> Option<(SessionId, &Device)> {
+    pub fn find_by_client_id(&self, client_id: &[u8]) -> Option<(SessionId, &Device)> {
         self.find(&self.by_client, self.seed.hash_one(client_id), |device| {
             device.client_id.as_bytes() == client_id
         })
     }
 
-    pub fn connectionless(&self, ip: IpAddr) -> Option<SessionId> {
+    pub fn connectionless_session(&self, ip: IpAddr) -> Option<SessionId> {
         self.connectionless.get(&ip).copied()
     }
 
-    /// Returns the session that has to make way for the QoS -1 of a new address. It is that of the next address, so a flood mostly
-    /// displaces its own.
-    pub fn surplus(&self, ip: IpAddr) -> Option<SessionId> {
+    /// Returns the QoS -1 session to evict for a new IP address, if the limit is reached. It is the session of the next
+    /// higher address, so a flood mostly evicts its own sessions.
+    pub fn connectionless_to_evict(&self, ip: IpAddr) -> Option<SessionId> {
         let next = self.connectionless.range(ip..).chain(&self.connectionless).next();
         next.filter(|_| self.connectionless.len() >= CONNECTIONLESS_MAX).map(|(_, session)| *session)
     }
 
-    /// Gives an address to a device, and takes it from any other.
-    pub fn attach(&mut self, session: SessionId, peer: &Peer) {
-        for old in self.at(peer).map(|(old, _)| old).into_iter().chain([session]) {
+    /// Gives an address to a device, and takes the address from any other device.
+    pub fn assign_address(&mut self, session: SessionId, peer: &Peer) {
+        for old in self.find_by_peer(peer).map(|(old, _)| old).into_iter().chain([session]) {
             let device = &mut self.devices[old.0 as usize];
-            device.reach = Reach::Displaced;
-            unlist(&mut self.by_peer, self.seed.hash_one(device.peer.address()), old);
+            device.reach = Reachability::Displaced;
+            remove_from_index(&mut self.by_peer, self.seed.hash_one(device.peer.address()), old);
         }
         let device = &mut self.devices[session.0 as usize];
-        (device.peer, device.reach) = (*peer, Reach::Attached);
+        (device.peer, device.reach) = (*peer, Reachability::Attached);
         let hash = |session: &SessionId| self.seed.hash_one(self.devices[session.0 as usize].peer.address());
         self.by_peer.insert_unique(hash(&session), session, hash);
     }
 
     /// Makes a device that has logged in the owner of its client id.
-    pub fn claim_name(&mut self, session: SessionId) {
+    pub fn claim_client_id(&mut self, session: SessionId) {
         let name = |session: &SessionId| self.devices[session.0 as usize].client_id.as_bytes();
         let hash = |session: &SessionId| self.seed.hash_one(name(session));
         if !name(&session).is_empty() {
@@ -100,13 +100,13 @@ impl Directory {
 
     pub fn remove(&mut self, session: SessionId) -> Option<Device> {
         let device = self.devices.try_remove(session.0 as usize)?;
-        unlist(&mut self.by_peer, self.seed.hash_one(device.peer.address()), session);
-        unlist(&mut self.by_client, self.seed.hash_one(device.client_id.as_bytes()), session);
-        if device.reach == Reach::Connectionless {
+        remove_from_index(&mut self.by_peer, self.seed.hash_one(device.peer.address()), session);
+        remove_from_index(&mut self.by_client, self.seed.hash_one(device.client_id.as_bytes()), session);
+        if device.reach == Reachability::Connectionless {
             self.connectionless.remove(&device.peer.ip);
         }
         if self.devices.is_empty() {
-            *self = Directory::new(self.seed);
+            *self = DeviceDirectory::new(self.seed);
         }
         Some(device)
     }
@@ -122,7 +122,7 @@ impl Directory {
     }
 }
 
-fn unlist(index: &mut HashTable<SessionId>, hash: u64, session: SessionId) {
+fn remove_from_index(index: &mut HashTable<SessionId>, hash: u64, session: SessionId) {
     if let Ok(entry) = index.find_entry(hash, |other| *other == session) {
         entry.remove();
     }

@@ -1,46 +1,46 @@
-//! The machine of the gateway: it decides which device a datagram belongs to, and serves senders that have no session.
+//! The MQTT-SN gateway: it decides which device a datagram belongs to, and serves senders that have no session.
 
 use std::sync::Arc;
 
 use config::gateways::Sn;
 use mqtt::{Now, Reason};
 
-use super::device::{Device, Reach, State};
-use super::directory::Directory;
+use super::device::{Device, Reachability, State};
+use super::directory::DeviceDirectory;
 use super::handshakes::{Handshake, Handshakes};
 use super::incoming::topic_name;
-use super::io::{Io, Shared};
-use super::packet::{Flags, Packet, client_text, code};
+use super::io::{DeviceIo, GatewayTables};
+use super::packet::{Flags, Packet, client_id_text, code};
 use super::storage::TopicStore;
-use super::topics::Topics;
+use super::topics::TopicIdTable;
 use super::will::WillParts;
 use crate::datagram::{Effects, Machine, Peer};
 use crate::seed::Seed;
-use crate::session::{End, Event, Login, SessionId};
+use crate::session::{EndReason, Event, Login, SessionId};
 use crate::timers::Timers;
 
-/// The sender of messages with QoS -1.
+/// The client id under which messages with QoS -1 are published.
 const CONNECTIONLESS_CLIENT: &str = "NegQoS-Client";
-/// EMQ X 4.4 has this one answer to every refused login.
+/// The answer to every refused login, whatever the reason, as in EMQ X 4.4.
 const REFUSAL: Packet<'_> = Packet::Connack { code: code::CONGESTION };
 const TIMERS_PER_CALL: usize = 1_024;
 
 /// The MQTT-SN gateway.
 pub struct Gateway {
-    shared: Shared,
-    devices: Directory,
+    shared: GatewayTables,
+    devices: DeviceDirectory,
     handshakes: Handshakes,
     timers: Timers,
     advertise_at: Option<Now>,
 }
 
 impl Gateway {
-    /// A gateway without devices, whose topic ids end with their connection.
+    /// Creates a gateway without devices. Without a store, topic ids end with their connection.
     pub fn new(settings: Arc<Sn>, seed: Seed, now: Now) -> Gateway {
         Gateway {
             advertise_at: (!settings.advertise_duration.is_zero()).then_some(now),
-            shared: Shared::new(settings, seed),
-            devices: Directory::new(seed),
+            shared: GatewayTables::new(settings, seed),
+            devices: DeviceDirectory::new(seed),
             handshakes: Handshakes::default(),
             timers: Timers::default(),
         }
@@ -54,18 +54,19 @@ impl Gateway {
 
     fn connect(&mut self, from: &Peer, mut new: Handshake, now: Now, fx: &mut dyn Effects) {
         let earlier = self.handshakes.remove(from);
-        match self.devices.at(from) {
+        match self.devices.find_by_peer(from) {
             Some((_, device)) if device.is_logging_in() => {}
-            // Firmware for EMQ X 4.4 relies on a CONNECT that ends the sleep, whatever its flags say.
+            // Firmware written for EMQ X 4.4 expects a CONNECT to end the sleep and keep the session, whatever its flags
+            // say.
             Some((session, device)) if device.is_sleeper() && device.client_id == new.client_id => {
-                self.visit(session, now, fx, |device, io| device.reconnect(new, io));
+                self.run_device(session, now, fx, |device, io| device.reconnect(new, io));
             }
             _ if new.flags.has(Flags::WILL) => {
-                // A copy of the CONNECT may come after WILLTOPIC.
+                // A duplicate of the CONNECT may arrive after WILLTOPIC, so keep the parts of the will received so far.
                 new.will = earlier
                     .filter(|earlier| earlier.client_id == new.client_id)
                     .and_then(|earlier| earlier.will);
-                self.ask_for(Packet::WillTopicReq, from, new, now, fx);
+                self.request_will_part(Packet::WillTopicReq, from, new, now, fx);
             }
             _ => self.log_in(from, new, now, fx),
         }
@@ -73,29 +74,29 @@ impl Gateway {
 
     fn receive_will(&mut self, from: &Peer, packet: Packet<'_>, now: Now, fx: &mut dyn Effects) {
         let Some(mut handshake) = self.handshakes.remove(from) else {
-            if let Some((session, Device { state: State::Accepted, .. })) = self.devices.at(from) {
-                self.visit(session, now, fx, Device::accept);
+            if let Some((session, Device { state: State::Accepted, .. })) = self.devices.find_by_peer(from) {
+                self.run_device(session, now, fx, Device::accept_connect);
             }
             return;
         };
         match (packet, &mut handshake.will) {
             (Packet::WillTopic { flags: Some(flags), mut topic }, will) => {
-                // EMQ X 4.4 admits a device with a will that MQTT cannot carry.
+                // EMQ X 4.4 accepts a device whose will topic is invalid in MQTT, so only the will is ignored.
                 if !str::from_utf8(topic).is_ok_and(|name| mqtt::topic::valid_name(name, None)) {
                     tracing::debug!(peer = %from.address(), "an MQTT-SN will has no valid topic, and is ignored");
                     topic = &[];
                 }
                 *will = Some(WillParts { flags, topic: topic.into(), payload: None });
-                return self.ask_for(Packet::WillMsgReq, from, handshake, now, fx);
+                return self.request_will_part(Packet::WillMsgReq, from, handshake, now, fx);
             }
             (Packet::WillTopic { flags: None, .. }, will) => *will = Some(WillParts::default()),
             (Packet::WillMsg { payload }, Some(will)) => will.payload = Some(payload.into()),
-            _ => return self.ask_for(Packet::WillTopicReq, from, handshake, now, fx),
+            _ => return self.request_will_part(Packet::WillTopicReq, from, handshake, now, fx),
         }
         self.log_in(from, handshake, now, fx);
     }
 
-    fn ask_for(
+    fn request_will_part(
         &mut self,
         request: Packet<'_>,
         from: &Peer,
@@ -108,36 +109,37 @@ impl Gateway {
             handshake,
             now.plus(self.shared.settings.idle_timeout.as_millis() as u64),
         );
-        self.answer(request, fx);
+        self.answer_unverified(request, fx);
     }
 
     fn log_in(&mut self, from: &Peer, new: Handshake, now: Now, fx: &mut dyn Effects) {
-        let repeated = self.devices.at(from).filter(|(_, device)| device.is_repeated_by(&new));
-        let woken = self.devices.named(new.client_id.as_bytes()).filter(|(_, device)| {
+        let repeated = self.devices.find_by_peer(from).filter(|(_, device)| device.is_repeated_connect(&new));
+        let woken = self.devices.find_by_client_id(new.client_id.as_bytes()).filter(|(_, device)| {
             device.is_sleeper() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN)
         });
         if let Some((session, _)) = repeated.or(woken) {
-            self.follow(session, from, fx);
-            self.visit(session, now, fx, |device, io| device.reconnect(new, io));
-        } else if let Err(reason) = self.open(from, Reach::Attached, new, now, fx) {
+            self.move_to_address(session, from, fx);
+            self.run_device(session, now, fx, |device, io| device.reconnect(new, io));
+        } else if let Err(reason) = self.open_session(from, Reachability::Attached, new, now, fx) {
             tracing::debug!(peer = %from.address(), ?reason, "an MQTT-SN device was refused");
             fx.send(from, REFUSAL.encode(&mut self.shared.buffer));
         }
     }
 
-    /// Begins the login of a sleeper whose persistent session may be anywhere in the cluster. Returns false if there is none.
-    fn wake_unknown(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
-        Topics::stored_sleep(client_id, &self.shared).is_some_and(|sleep| {
+    /// Begins the login of a sleeping device whose persistent session may be on any node. Returns false if no login has
+    /// begun.
+    fn wake_stored_sleeper(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
+        TopicIdTable::stored_sleep(client_id, &self.shared).is_some_and(|sleep| {
             let (client_id, will) = (client_id.into(), Some(sleep.will));
             let new = Handshake { client_id, will, is_wake_up: true, ..Handshake::default() };
-            self.open(from, Reach::Attached, new, now, fx).is_ok()
+            self.open_session(from, Reachability::Attached, new, now, fx).is_ok()
         })
     }
 
-    fn open(
+    fn open_session(
         &mut self,
         from: &Peer,
-        reach: Reach,
+        reach: Reachability,
         new: Handshake,
         now: Now,
         fx: &mut dyn Effects,
@@ -148,26 +150,28 @@ impl Gateway {
         let (session, settings) = (self.devices.next_session(), &self.shared.settings);
         let login = Login {
             client_id: &new.client_id,
-            acts_as: (reach == Reach::Connectionless).then_some(CONNECTIONLESS_CLIENT),
+            acts_as: (reach == Reachability::Connectionless).then_some(CONNECTIONLESS_CLIENT),
             username: settings.username.as_deref(),
             password: settings.password.as_ref().map(|password| password.reveal().as_bytes()),
             // A device does not learn an assigned client id, so it could never resume that session.
             is_persistent: !new.flags.has(Flags::CLEAN) && !new.client_id.is_empty(),
             keep_alive: new.keep_alive,
             inflight_max: Some(1),
-            will: new.will.as_ref().and_then(WillParts::whole),
+            will: new.will.as_ref().and_then(WillParts::complete_will),
             version: "1",
             ..Login::default()
         };
         fx.open(session, from, &login)?;
-        let displaced = self.devices.at(from).filter(|_| reach == Reach::Attached).map(|(old, _)| old);
+        let displaced =
+            self.devices.find_by_peer(from).filter(|_| reach == Reachability::Attached).map(|(old, _)| old);
         self.devices.insert(Device::new(*from, reach, new, displaced, now));
-        self.visit(session, now, fx, |_, _| {});
+        self.run_device(session, now, fx, |_, _| {});
         Ok(session)
     }
 
-    /// Returns the session for a message with QoS -1 (§6.8). Each IP address has its own, so that bans and the ACL can tell them apart.
-    fn connectionless(
+    /// Returns the session for a message with QoS -1 (§6.8). Each IP address has its own session, so bans and the ACL can
+    /// tell them apart.
+    fn session_for_qos_minus_1(
         &mut self,
         from: &Peer,
         flags: Flags,
@@ -178,86 +182,100 @@ impl Gateway {
         if !self.shared.settings.enable_qos3 {
             return None;
         }
-        let own =
-            self.devices.at(from).filter(|(_, device)| !device.is_sleeper()).map(|(session, _)| session);
-        own.or(self.devices.connectionless(from.ip)).or_else(|| {
-            topic_name(flags, &topic_id.to_be_bytes(), &Topics::default(), &self.shared.settings).ok()?;
-            if let Some(surplus) = self.devices.surplus(from.ip) {
-                self.try_visit(surplus, now, fx, |_, _| Err(End::Normal));
+        let own = self
+            .devices
+            .find_by_peer(from)
+            .filter(|(_, device)| !device.is_sleeper())
+            .map(|(session, _)| session);
+        own.or(self.devices.connectionless_session(from.ip)).or_else(|| {
+            topic_name(flags, &topic_id.to_be_bytes(), &TopicIdTable::default(), &self.shared.settings)
+                .ok()?;
+            if let Some(surplus) = self.devices.connectionless_to_evict(from.ip) {
+                self.try_run_device(surplus, now, fx, |_, _| Err(EndReason::Normal));
             }
-            self.open(from, Reach::Connectionless, Handshake::default(), now, fx).ok()
+            self.open_session(from, Reachability::Connectionless, Handshake::default(), now, fx).ok()
         })
     }
 
-    fn follow(&mut self, session: SessionId, to: &Peer, fx: &mut dyn Effects) {
+    fn move_to_address(&mut self, session: SessionId, to: &Peer, fx: &mut dyn Effects) {
         if let Some(device) = self
             .devices
             .device(session)
-            .filter(|device| (device.peer, device.reach) != (*to, Reach::Attached))
+            .filter(|device| (device.peer, device.reach) != (*to, Reachability::Attached))
         {
-            device.hurry();
-            self.devices.attach(session, to);
-            fx.follow(session, to);
+            device.retransmit_now();
+            self.devices.assign_address(session, to);
+            fx.move_session(session, to);
         }
     }
 
-    fn answer(&mut self, packet: Packet<'_>, fx: &mut dyn Effects) {
-        fx.answer(packet.encode(&mut self.shared.buffer));
+    fn answer_unverified(&mut self, packet: Packet<'_>, fx: &mut dyn Effects) {
+        fx.answer_unverified(packet.encode(&mut self.shared.buffer));
     }
 
-    /// Returns the device that has lost its address to a login.
+    /// Returns the device that has lost its address to the pending login of `session`.
     fn displaced_by(&mut self, session: SessionId) -> Option<(SessionId, &mut Device)> {
-        let Device { state: State::LoggingIn { displaced: Some(old) }, reach: Reach::Attached, peer, .. } =
-            *self.devices.device(session)?
+        let Device {
+            state: State::LoggingIn { displaced: Some(old) },
+            reach: Reachability::Attached,
+            peer,
+            ..
+        } = *self.devices.device(session)?
         else {
             return None;
         };
-        Some((old, self.devices.device(old).filter(|old| (old.peer, old.reach) == (peer, Reach::Displaced))?))
+        Some((
+            old,
+            self.devices
+                .device(old)
+                .filter(|old| (old.peer, old.reach) == (peer, Reachability::Displaced))?,
+        ))
     }
 
-    fn ended(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
+    fn handle_session_end(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let displaced = self.displaced_by(session).map(|(old, _)| old);
-        let Some(device) = self.remove(session).filter(|device| device.reach == Reach::Attached) else {
+        let Some(device) = self.remove(session).filter(|device| device.reach == Reachability::Attached)
+        else {
             return;
         };
         let packet = if device.is_logging_in() && !device.is_waking { REFUSAL } else { Packet::DISCONNECT };
         fx.send(&device.peer, packet.encode(&mut self.shared.buffer));
         if let Some(old) = displaced {
-            self.devices.attach(old, &device.peer);
+            self.devices.assign_address(old, &device.peer);
             self.timers.wake_by(old.0, now);
         }
     }
 
-    fn visit(
+    fn run_device(
         &mut self,
         session: SessionId,
         now: Now,
         fx: &mut dyn Effects,
-        input: impl FnOnce(&mut Device, &mut Io<'_>),
+        input: impl FnOnce(&mut Device, &mut DeviceIo<'_>),
     ) {
-        self.try_visit(session, now, fx, |device, io| {
+        self.try_run_device(session, now, fx, |device, io| {
             input(device, io);
             Ok(())
         });
     }
 
-    /// Gives a device an input, which may end its session. Then it updates the timer and the count of memory.
-    fn try_visit(
+    /// Gives a device an input, which may end its session. Then updates the device's timer and the memory accounting.
+    fn try_run_device(
         &mut self,
         session: SessionId,
         now: Now,
         fx: &mut dyn Effects,
-        input: impl FnOnce(&mut Device, &mut Io<'_>) -> Result<(), End>,
+        input: impl FnOnce(&mut Device, &mut DeviceIo<'_>) -> Result<(), EndReason>,
     ) {
         let Some(device) = self.devices.device(session) else { return };
         let (state, bytes, trust) = (device.state, device.counted_bytes as usize, device.trust);
-        let peer = (device.reach == Reach::Attached).then_some(device.peer);
-        let io = &mut Io { session, peer, bytes, trust, now, shared: &mut self.shared, fx };
+        let peer = (device.reach == Reachability::Attached).then_some(device.peer);
+        let io = &mut DeviceIo { session, peer, bytes, trust, now, shared: &mut self.shared, fx };
         let outcome =
             input(device, io).and_then(|()| device.advance(io)).inspect_err(|end| device.close(*end, io));
         (device.counted_bytes, device.trust) = (device.bytes() as u32, io.trust);
-        *account(&mut self.shared, state) -= bytes;
-        *account(&mut self.shared, device.state) += device.counted_bytes as usize;
+        *memory_counter(&mut self.shared, state) -= bytes;
+        *memory_counter(&mut self.shared, device.state) += device.counted_bytes as usize;
         match outcome {
             Ok(Some(at)) => self.timers.wake_by(session.0, at),
             Ok(None) => {}
@@ -267,16 +285,16 @@ impl Gateway {
 
     fn remove(&mut self, session: SessionId) -> Option<Device> {
         let device = self.devices.remove(session)?;
-        *account(&mut self.shared, device.state) -= device.counted_bytes as usize;
+        *memory_counter(&mut self.shared, device.state) -= device.counted_bytes as usize;
         self.timers.cancel(session.0);
         self.shared.storage.forget(session);
         Some(device)
     }
 }
 
-/// The count of memory that a device in this state belongs to.
-fn account(shared: &mut Shared, state: State) -> &mut usize {
-    if let State::LoggingIn { .. } = state { &mut shared.stranger_bytes } else { &mut shared.bytes }
+/// The memory counter that includes a device in this state.
+fn memory_counter(shared: &mut GatewayTables, state: State) -> &mut usize {
+    if let State::LoggingIn { .. } = state { &mut shared.unverified_bytes } else { &mut shared.bytes }
 }
 
 impl Machine for Gateway {
@@ -285,25 +303,28 @@ impl Machine for Gateway {
             return tracing::debug!(peer = %from.address(), bytes = datagram.len(), "a datagram is not MQTT-SN");
         };
         if let Packet::Pingreq { client_id: client_id @ [_, ..] } = packet
-            && !self.devices.at(from).is_some_and(|(_, device)| device.is_logging_in())
+            && !self.devices.find_by_peer(from).is_some_and(|(_, device)| device.is_logging_in())
         {
-            let client_id = client_text(client_id);
-            let known = self.devices.named(client_id.as_bytes()).filter(|(_, it)| it.peer.may_move_to(from));
+            let client_id = client_id_text(client_id);
+            let known = self
+                .devices
+                .find_by_client_id(client_id.as_bytes())
+                .filter(|(_, it)| it.peer.may_move_to(from));
             match known.map(|(session, _)| session) {
-                Some(session) => self.follow(session, from, fx),
-                None if self.wake_unknown(from, &client_id, now, fx) => return,
+                Some(session) => self.move_to_address(session, from, fx),
+                None if self.wake_stored_sleeper(from, &client_id, now, fx) => return,
                 None => {}
             }
         }
         let session = match packet {
             Packet::SearchGw { .. } => {
-                return self.answer(
+                return self.answer_unverified(
                     Packet::GwInfo { gateway_id: self.shared.settings.gateway_id, address: &[] },
                     fx,
                 );
             }
             Packet::Connect { flags, keep_alive, client_id, .. } => {
-                let client_id = client_text(client_id).into();
+                let client_id = client_id_text(client_id).into();
                 return self.connect(
                     from,
                     Handshake { client_id, flags, keep_alive, ..Handshake::default() },
@@ -315,34 +336,37 @@ impl Machine for Gateway {
                 return self.receive_will(from, packet, now, fx);
             }
             Packet::Publish { flags, topic_id, .. } if flags.has(Flags::QOS_MINUS_1) => {
-                self.connectionless(from, flags, topic_id, now, fx)
+                self.session_for_qos_minus_1(from, flags, topic_id, now, fx)
             }
-            _ => self.devices.at(from).map(|(session, _)| session),
+            _ => self.devices.find_by_peer(from).map(|(session, _)| session),
         };
         match (session, packet) {
             (Some(session), _) => {
-                self.try_visit(session, now, fx, |device, io| device.receive(packet, datagram, io))
+                self.try_run_device(session, now, fx, |device, io| device.receive(packet, datagram, io))
             }
-            // A PINGRESP would keep a forgotten device deaf (§5.4.21).
-            (None, Packet::Pingreq { .. } | Packet::Pubrel { .. }) => self.answer(Packet::DISCONNECT, fx),
-            (None, _) if packet.needs_connection() => self.answer(Packet::DISCONNECT, fx),
+            // Answer with DISCONNECT: after a PINGRESP, a device without a session would never learn that it gets no
+            // messages (§5.4.21).
+            (None, Packet::Pingreq { .. } | Packet::Pubrel { .. }) => {
+                self.answer_unverified(Packet::DISCONNECT, fx)
+            }
+            (None, _) if packet.needs_connection() => self.answer_unverified(Packet::DISCONNECT, fx),
             (None, _) => {}
         }
     }
 
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         match event {
-            Event::Ended(_) => return self.ended(session, now, fx),
+            Event::Ended(_) => return self.handle_session_end(session, now, fx),
             Event::Connected { .. } => {
-                self.devices.claim_name(session);
-                // A sleeper may still wake up behind another port.
+                self.devices.claim_client_id(session);
+                // A displaced device that sleeps keeps its session, because it may still wake up on another port.
                 if let Some((old, _)) = self.displaced_by(session).filter(|(_, old)| !old.is_sleeper()) {
-                    self.try_visit(old, now, fx, |_, _| Err(End::Lost));
+                    self.try_run_device(old, now, fx, |_, _| Err(EndReason::Lost));
                 }
             }
             _ => {}
         }
-        self.try_visit(session, now, fx, |device, io| device.handle(event, io));
+        self.try_run_device(session, now, fx, |device, io| device.handle(event, io));
     }
 
     fn expire(&mut self, now: Now, fx: &mut dyn Effects) {
@@ -354,11 +378,11 @@ impl Machine for Gateway {
         }
         self.handshakes.expire(now);
         while let Some((session, held)) = self.shared.storage.next_saved(now) {
-            self.visit(session, now, fx, |device, io| device.release(&held, io));
+            self.run_device(session, now, fx, |device, io| device.send_withheld(&held, io));
         }
         for _ in 0..TIMERS_PER_CALL {
             let Some(key) = self.timers.pop(now) else { break };
-            self.visit(SessionId(key), now, fx, |_, _| {});
+            self.run_device(SessionId(key), now, fx, |_, _| {});
         }
     }
 

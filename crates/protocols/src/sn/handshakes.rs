@@ -1,5 +1,5 @@
-//! CONNECTs that wait for their will (§6.2). Their senders have not logged in, so a flood displaces the oldest ones, and those of its
-//! own IP address first.
+//! CONNECTs that wait for their will (§6.2). Their senders have not logged in, so a flood evicts the oldest handshakes,
+//! starting with those from the flooding IP address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,19 +10,19 @@ use super::packet::Flags;
 use super::will::WillParts;
 use crate::datagram::Peer;
 
-/// A handshake counts as its texts, and these bytes for the tables.
+/// The overhead of the tables, which is added to the texts of each handshake when memory is counted.
 const ENTRY_BYTES: usize = 512;
 const BYTES_MAX: usize = 32 << 20;
 const ADDRESS_BYTES_MAX: usize = 8 << 20;
 
-/// A CONNECT, with as much of its will as has come.
+/// A CONNECT, with the parts of its will that have arrived so far.
 #[derive(Default)]
 pub struct Handshake {
     pub client_id: Box<str>,
     pub flags: Flags,
     pub keep_alive: u16,
     pub will: Option<WillParts>,
-    /// It stands for the PINGREQ of a sleeper that this gateway does not know.
+    /// True if the handshake stands for the PINGREQ of a sleeping device that this gateway does not know.
     pub is_wake_up: bool,
 }
 
@@ -42,7 +42,7 @@ pub struct Handshakes {
 }
 
 impl Handshakes {
-    /// Adds the handshake of a peer that has none.
+    /// Adds the handshake of a peer that has no handshake yet.
     pub fn insert(&mut self, peer: Peer, handshake: Handshake, deadline: Now) {
         let bytes = handshake.bytes();
         while self.address_bytes.get(&peer.ip).is_some_and(|held| held + bytes > ADDRESS_BYTES_MAX)

@@ -8,51 +8,51 @@ use mqtt::session::{check_publish, packet_bytes_max};
 use mqtt::topic::{ParsedFilter, has_discouraged_characters, has_wildcard};
 use mqtt::{Properties, QoS, Reason};
 
-use super::io::Io;
+use super::io::DeviceIo;
 use super::packet::{Flags, Packet, TopicKind, code};
-use super::repeats::{Fingerprint, Repeats};
-use super::topics::{Mark, Topics};
-use crate::session::{Event, Loss, Request};
+use super::repeats::{DuplicateDetector, Fingerprint};
+use super::topics::{TopicFlag, TopicIdTable};
+use crate::session::{Event, LossReason, Request};
 
 const PENDING_MAX: usize = 64;
-/// The fields of MQTT's PUBLISH or SUBSCRIBE beside topic and payload, at most.
+/// Maximum number of bytes of an MQTT PUBLISH or SUBSCRIBE in addition to its topic and payload.
 const HEADER_BYTES: usize = 10;
 
 #[derive(Default)]
-pub struct Incoming {
+pub struct IncomingRequests {
     /// Requests that the broker has not answered, the oldest first.
-    pending: Vec<Pending>,
-    pub repeats: Repeats,
+    pending: Vec<PendingRequest>,
+    pub repeats: DuplicateDetector,
 }
 
-struct Pending {
-    answer: Answer,
+struct PendingRequest {
+    answer: ExpectedAnswer,
     topic_id: u16,
-    /// Other requests than PUBLISH have only the message id.
+    /// The fingerprint of a PUBLISH. For other requests, only the message id is set.
     print: Fingerprint,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+enum ExpectedAnswer {
     Ack(AckKind),
     Suback,
     Unsuback,
 }
 
-impl Incoming {
-    pub fn receive(&mut self, packet: Packet<'_>, topics: &mut Topics, io: &mut Io<'_>) {
+impl IncomingRequests {
+    pub fn receive(&mut self, packet: Packet<'_>, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) {
         match packet {
             Packet::Register { id, topic, .. } => {
                 let is_filter = topic.contains(&b'+') || topic.contains(&b'#');
                 let topic_id = if is_filter { 0 } else { topics.register(topic, io).unwrap_or(0) };
-                topics.mark(topic_id, Mark::Known, io);
+                topics.mark(topic_id, TopicFlag::Known, io);
                 let code = if topic_id == 0 { code::NOT_SUPPORTED } else { code::ACCEPTED };
                 io.send(Packet::Regack { topic_id, id, code });
             }
             Packet::Publish { flags, topic_id, id, payload } => {
                 if let Err(code) = self.publish(flags, topic_id, id, payload, topics, io) {
                     tracing::debug!(peer = ?io.peer, topic_id, code, "an MQTT-SN PUBLISH was refused");
-                    // A device has no other way to learn that its topic ids have ended (§6.6).
+                    // Reject even QoS 0: a device has no other way to learn that its topic ids are no longer valid (§6.6).
                     let has_lost_id = code == code::INVALID_TOPIC_ID && !flags.has(Flags::QOS_MINUS_1);
                     if flags.qos() > QoS::AtMostOnce || has_lost_id {
                         io.send(Packet::Puback { topic_id, id, code });
@@ -60,8 +60,8 @@ impl Incoming {
                 }
             }
             Packet::Pubrel { id } => {
-                self.repeats.release(id);
-                let packet_id = self.wait_for(Answer::Ack(AckKind::Pubcomp), 0, id);
+                self.repeats.mark_released(id);
+                let packet_id = self.add_pending(ExpectedAnswer::Ack(AckKind::Pubcomp), 0, id);
                 io.request(Request::Ack { kind: AckKind::Pubrel, packet_id });
             }
             Packet::Subscribe { flags, id, topic } => {
@@ -76,11 +76,14 @@ impl Incoming {
                 }
             }
             Packet::Unsubscribe { flags, id, topic } => {
-                let Ok(filter) = &filter(flags, topic, topics, io) else {
+                let Ok(filter) = &topic_filter(flags, topic, topics, io) else {
                     return io.send(Packet::Unsuback { id });
                 };
-                let packet_id =
-                    self.wait_for(Answer::Unsuback, topics.id(filter.as_bytes(), io).unwrap_or(0), id);
+                let packet_id = self.add_pending(
+                    ExpectedAnswer::Unsuback,
+                    topics.id(filter.as_bytes(), io).unwrap_or(0),
+                    id,
+                );
                 io.request(Request::Unsubscribe { packet_id, filter });
             }
             _ => {}
@@ -93,15 +96,15 @@ impl Incoming {
         topic_id: u16,
         id: u16,
         payload: &[u8],
-        topics: &Topics,
-        io: &mut Io<'_>,
+        topics: &TopicIdTable,
+        io: &mut DeviceIo<'_>,
     ) -> Result<(), u8> {
         let (qos, retain, field) = (flags.qos(), flags.has(Flags::RETAIN), topic_id.to_be_bytes());
         let topic = topic_name(flags, &field, topics, &io.shared.settings)?;
         check_publish(topic, qos, retain, io.fx.zone()).map_err(|_| code::NOT_SUPPORTED)?;
         if HEADER_BYTES + topic.len() + payload.len() > packet_bytes_max(io.fx.zone()) {
             if qos == QoS::AtMostOnce {
-                io.fx.request(io.session, Request::Dropped { topic, qos, loss: Loss::TooLarge });
+                io.fx.request(io.session, Request::Dropped { topic, qos, loss: LossReason::TooLarge });
             }
             return Err(code::NOT_SUPPORTED);
         }
@@ -109,22 +112,23 @@ impl Incoming {
         if qos > QoS::AtMostOnce {
             let hash = io.shared.seed.hash_one((flags.with(Flags::DUP, false), topic_id, payload)) as u32;
             let print = Fingerprint { hash, id, is_dup: dup, awaits_release: qos == QoS::ExactlyOnce };
-            let answer = Answer::Ack(if print.awaits_release { AckKind::Pubrec } else { AckKind::Puback });
-            let is_original = |old: &Pending| {
-                (old.answer, packet_id(old.print.id)) == (answer, packet_id(id))
+            let answer =
+                ExpectedAnswer::Ack(if print.awaits_release { AckKind::Pubrec } else { AckKind::Puback });
+            let is_original = |old: &PendingRequest| {
+                (old.answer, to_packet_id(old.print.id)) == (answer, to_packet_id(id))
                     && (print.awaits_release || old.print.hash == hash)
             };
             if self.pending.iter().any(is_original) {
                 return Ok(());
             }
-            if self.repeats.is_copy(print, io.now) {
-                io.send(confirmation(topic_id, print));
+            if self.repeats.is_duplicate(print, io.now) {
+                io.send(publish_ack_packet(topic_id, print));
                 return Ok(());
             }
-            self.pending.push(Pending { answer, topic_id, print });
+            self.pending.push(PendingRequest { answer, topic_id, print });
         }
         let (packet_id, properties) =
-            (if qos == QoS::AtMostOnce { 0 } else { packet_id(id) }, Properties::NONE);
+            (if qos == QoS::AtMostOnce { 0 } else { to_packet_id(id) }, Properties::NONE);
         io.fx.request(
             io.session,
             Request::Publish(Publish { dup, qos, retain, topic, packet_id, properties, payload }),
@@ -137,37 +141,38 @@ impl Incoming {
         flags: Flags,
         id: u16,
         topic: &[u8],
-        topics: &mut Topics,
-        io: &mut Io<'_>,
+        topics: &mut TopicIdTable,
+        io: &mut DeviceIo<'_>,
     ) -> Result<(), u8> {
-        let filter = &filter(flags, topic, topics, io)?;
+        let filter = &topic_filter(flags, topic, topics, io)?;
         let topic_id = if flags.topic_kind() == TopicKind::Normal && !has_wildcard(filter) {
             topics.register(topic, io).ok_or(code::INVALID_TOPIC_ID)?
         } else {
             predefined_id(flags, topic).unwrap_or(0)
         };
-        topics.mark(topic_id, Mark::Known, io);
-        topics.mark(topic_id, Mark::Subscribed, io);
+        topics.mark(topic_id, TopicFlag::Known, io);
+        topics.mark(topic_id, TopicFlag::Subscribed, io);
         let options = SubscriptionOptions { qos: flags.qos(), ..SubscriptionOptions::default() };
-        let packet_id = self.wait_for(Answer::Suback, topic_id, id);
+        let packet_id = self.add_pending(ExpectedAnswer::Suback, topic_id, id);
         io.request(Request::Subscribe { packet_id, filter, options, subscription_id: None });
         Ok(())
     }
 
-    /// Passes an answer of the broker on.
-    pub fn handle(&mut self, event: Event<'_>, topics: &mut Topics, io: &mut Io<'_>) {
+    /// Forwards an answer of the broker to the device.
+    pub fn handle(&mut self, event: Event<'_>, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) {
         let answered = match event {
-            Event::Ack { kind, packet_id, .. } => (Answer::Ack(kind), packet_id),
-            Event::Subscribed { packet_id, .. } => (Answer::Suback, packet_id),
-            Event::Unsubscribed { packet_id } => (Answer::Unsuback, packet_id),
+            Event::Ack { kind, packet_id, .. } => (ExpectedAnswer::Ack(kind), packet_id),
+            Event::Subscribed { packet_id, .. } => (ExpectedAnswer::Suback, packet_id),
+            Event::Unsubscribed { packet_id } => (ExpectedAnswer::Unsuback, packet_id),
             _ => return,
         };
         let Some(index) =
-            self.pending.iter().position(|old| (old.answer, packet_id(old.print.id)) == answered)
+            self.pending.iter().position(|old| (old.answer, to_packet_id(old.print.id)) == answered)
         else {
             return;
         };
-        let Pending { topic_id, print: print @ Fingerprint { id, .. }, .. } = self.pending.remove(index);
+        let PendingRequest { topic_id, print: print @ Fingerprint { id, .. }, .. } =
+            self.pending.remove(index);
         if self.pending.is_empty() {
             self.pending = Vec::new();
         }
@@ -175,15 +180,15 @@ impl Incoming {
             Event::Ack { kind: AckKind::Pubcomp, .. } => Packet::Pubcomp { id },
             // As in MQTT 3.1.1, a device does not learn that the ACL has denied its message.
             Event::Ack { reason, .. } if !reason.is_error() || reason == Reason::NotAuthorized => {
-                self.repeats.remember(print, io.may_grow(self.repeats.bytes()), io.now);
-                confirmation(topic_id, print)
+                self.repeats.remember(print, io.has_memory_for(self.repeats.bytes()), io.now);
+                publish_ack_packet(topic_id, print)
             }
             Event::Ack { reason: Reason::TopicNameInvalid, .. } => {
                 Packet::Puback { topic_id, id, code: code::NOT_SUPPORTED }
             }
             Event::Ack { .. } => Packet::Puback { topic_id, id, code: code::CONGESTION },
             Event::Subscribed { outcome: Ok(qos), .. } => {
-                topics.mark(topic_id, Mark::Subscribed, io);
+                topics.mark(topic_id, TopicFlag::Subscribed, io);
                 Packet::Suback {
                     flags: Flags::new(qos, TopicKind::Normal),
                     topic_id,
@@ -192,12 +197,12 @@ impl Incoming {
                 }
             }
             Event::Subscribed { .. } => {
-                topics.unmark(topic_id, Mark::Subscribed, io);
-                topics.unmark(topic_id, Mark::Known, io);
+                topics.unmark(topic_id, TopicFlag::Subscribed, io);
+                topics.unmark(topic_id, TopicFlag::Known, io);
                 Packet::Suback { flags: Flags(0), topic_id, id, code: code::NOT_SUPPORTED }
             }
             _ => {
-                topics.unmark(topic_id, Mark::Subscribed, io);
+                topics.unmark(topic_id, TopicFlag::Subscribed, io);
                 Packet::Unsuback { id }
             }
         };
@@ -212,37 +217,44 @@ impl Incoming {
         self.pending.len() >= PENDING_MAX
     }
 
-    pub fn awaits_confirmation(&self) -> bool {
+    pub fn awaits_publish_ack(&self) -> bool {
         self.pending
             .iter()
-            .any(|pending| matches!(pending.answer, Answer::Ack(AckKind::Puback | AckKind::Pubrec)))
+            .any(|pending| matches!(pending.answer, ExpectedAnswer::Ack(AckKind::Puback | AckKind::Pubrec)))
     }
 
     pub fn awaits_suback(&self) -> bool {
-        self.pending.iter().any(|pending| pending.answer == Answer::Suback)
+        self.pending.iter().any(|pending| pending.answer == ExpectedAnswer::Suback)
     }
 
-    fn wait_for(&mut self, answer: Answer, topic_id: u16, id: u16) -> u16 {
-        self.pending.push(Pending { answer, topic_id, print: Fingerprint { id, ..Fingerprint::default() } });
-        packet_id(id)
+    fn add_pending(&mut self, answer: ExpectedAnswer, topic_id: u16, id: u16) -> u16 {
+        self.pending.push(PendingRequest {
+            answer,
+            topic_id,
+            print: Fingerprint { id, ..Fingerprint::default() },
+        });
+        to_packet_id(id)
     }
 }
 
-/// Refuses a PUBLISH that cannot wait. The device repeats other requests by itself.
-pub fn shed(packet: Packet<'_>, topics: &Topics, io: &mut Io<'_>) {
+/// Refuses a PUBLISH that cannot be queued. Other requests are ignored, because the device retransmits them.
+pub fn refuse_congested(packet: Packet<'_>, topics: &TopicIdTable, io: &mut DeviceIo<'_>) {
     let Packet::Publish { flags, topic_id, id, .. } = packet else { return };
     if flags.qos() > QoS::AtMostOnce {
         io.send(Packet::Puback { topic_id, id, code: code::CONGESTION });
     } else if let Ok(topic) = topic_name(flags, &topic_id.to_be_bytes(), topics, &io.shared.settings) {
-        io.fx.request(io.session, Request::Dropped { topic, qos: QoS::AtMostOnce, loss: Loss::QueueFull });
+        io.fx.request(
+            io.session,
+            Request::Dropped { topic, qos: QoS::AtMostOnce, loss: LossReason::QueueFull },
+        );
     }
 }
 
-/// Returns the topic of a PUBLISH, or the return code of its refusal.
+/// Returns the topic of a PUBLISH, or the MQTT-SN return code that refuses it.
 pub fn topic_name<'a>(
     flags: Flags,
     field: &'a [u8; 2],
-    topics: &'a Topics,
+    topics: &'a TopicIdTable,
     settings: &'a Sn,
 ) -> Result<&'a str, u8> {
     let name = match flags.topic_kind() {
@@ -253,8 +265,8 @@ pub fn topic_name<'a>(
     str::from_utf8(name).ok().filter(|name| mqtt::topic::valid_name(name, None)).ok_or(code::NOT_SUPPORTED)
 }
 
-/// The same for the filter of a SUBSCRIBE or an UNSUBSCRIBE.
-fn filter(flags: Flags, field: &[u8], topics: &Topics, io: &Io<'_>) -> Result<String, u8> {
+/// Returns the filter of a SUBSCRIBE or an UNSUBSCRIBE, or the MQTT-SN return code that refuses it.
+fn topic_filter(flags: Flags, field: &[u8], topics: &TopicIdTable, io: &DeviceIo<'_>) -> Result<String, u8> {
     let name = match flags.topic_kind() {
         TopicKind::Normal | TopicKind::Short => Some(field),
         kind => predefined_id(flags, field).and_then(|id| topics.name(kind, id, &io.shared.settings)),
@@ -272,11 +284,12 @@ fn predefined_id(flags: Flags, field: &[u8]) -> Option<u16> {
     field.try_into().ok().filter(|_| flags.topic_kind() == TopicKind::Predefined).map(u16::from_be_bytes)
 }
 
-/// The broker gets the device's own ids, so a QoS 2 exchange can go on at another node. MQTT has no id 0.
-fn packet_id(id: u16) -> u16 {
+/// The MQTT packet id for a message id. It is the same, so a QoS 2 exchange can continue on another node, but MQTT has no id
+/// 0.
+fn to_packet_id(id: u16) -> u16 {
     if id == 0 { 0x8000 } else { id }
 }
 
-fn confirmation(topic_id: u16, Fingerprint { id, awaits_release, .. }: Fingerprint) -> Packet<'static> {
+fn publish_ack_packet(topic_id: u16, Fingerprint { id, awaits_release, .. }: Fingerprint) -> Packet<'static> {
     if awaits_release { Packet::Pubrec { id } } else { Packet::Puback { topic_id, id, code: code::ACCEPTED } }
 }

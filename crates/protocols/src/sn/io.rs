@@ -1,4 +1,4 @@
-//! The surroundings of one device while it handles an input.
+//! The state and the effects that one device can use while it handles an input.
 
 use std::sync::Arc;
 
@@ -7,71 +7,71 @@ use mqtt::Now;
 
 use super::packet::Packet;
 use super::storage::Storage;
-use super::trust::Trust;
-use crate::allowance::Allowance;
+use super::trust::AddressVerification;
+use crate::allowance::AmplificationLimiter;
 use crate::datagram::{Effects, Peer};
 use crate::seed::{Map, Seed};
 use crate::session::{Request, SessionId};
 
-/// The limit on the tables and queues of all devices.
+/// Maximum number of bytes in the tables and queues of all devices.
 pub const GATEWAY_BYTES_MAX: usize = 256 << 20;
-/// Each device may hold so much, whatever the others do.
+/// Each device may use this many bytes, however much the other devices use.
 pub const DEVICE_BYTES_GRANTED: usize = 2 << 10;
 
 /// The state that all devices use.
-pub struct Shared {
+pub struct GatewayTables {
     pub settings: Arc<Sn>,
     pub predefined_ids: Map<Box<[u8]>, u16>,
     pub seed: Seed,
     pub storage: Storage,
-    /// The memory of devices that have logged in, and that of the others.
+    /// The memory used by devices that have logged in. The next field counts the devices whose login is pending.
     pub bytes: usize,
-    pub stranger_bytes: usize,
+    pub unverified_bytes: usize,
     pub buffer: Vec<u8>,
-    /// For addresses without a proof: the bytes that they may get, and their wrong answers.
-    pub allowance: Allowance,
-    pub guesses: Allowance,
+    /// Rate limits for unverified addresses: for the bytes sent to them, and for their wrong answers to challenges.
+    pub allowance: AmplificationLimiter,
+    pub guesses: AmplificationLimiter,
     pub random_ids: u64,
 }
 
-impl Shared {
-    pub fn new(settings: Arc<Sn>, seed: Seed) -> Shared {
+impl GatewayTables {
+    pub fn new(settings: Arc<Sn>, seed: Seed) -> GatewayTables {
         let mut predefined_ids = Map::with_hasher(seed);
         predefined_ids.extend(settings.predefined.iter().map(|(id, name)| (name.as_bytes().into(), *id)));
-        Shared {
+        GatewayTables {
             settings,
             predefined_ids,
             seed,
             storage: Storage::default(),
             bytes: 0,
-            stranger_bytes: 0,
+            unverified_bytes: 0,
             buffer: Vec::new(),
-            allowance: Allowance::new(seed),
-            guesses: Allowance::new(seed),
+            allowance: AmplificationLimiter::new(seed),
+            guesses: AmplificationLimiter::new(seed),
             random_ids: 0,
         }
     }
 }
 
-/// The ways to one device and to its session.
-pub struct Io<'a> {
+/// Access to one device's address and broker session, and to the shared state, while the device handles an input.
+pub struct DeviceIo<'a> {
     pub session: SessionId,
     /// `None` if the device has no address of its own.
     pub peer: Option<Peer>,
-    /// The memory of the device, as `shared` has counted it.
+    /// The memory of the device in bytes, as it is included in the total in `shared`.
     pub bytes: usize,
-    /// The gateway stores it with the device after the input.
-    pub trust: Trust,
+    /// The state of the device's address verification. The gateway copies it back to the device after the input.
+    pub trust: AddressVerification,
     pub now: Now,
-    pub shared: &'a mut Shared,
+    pub shared: &'a mut GatewayTables,
     pub fx: &'a mut dyn Effects,
 }
 
-impl Io<'_> {
+impl DeviceIo<'_> {
     pub fn send(&mut self, packet: Packet<'_>) {
         let datagram = packet.encode(&mut self.shared.buffer);
         if let Some(peer) = &self.peer
-            && !self.shared.storage.hold(self.session, datagram)
+            && !self.shared.storage.withhold_datagram(self.session, datagram)
         {
             self.fx.send(peer, datagram);
         }
@@ -81,17 +81,17 @@ impl Io<'_> {
         self.fx.request(self.session, request);
     }
 
-    /// Returns whether the topic ids of the device are on their way to the disk.
+    /// Returns whether the topic ids of the device are being written to disk.
     pub fn is_saving(&self) -> bool {
         self.shared.storage.is_waiting(self.session)
     }
 
-    /// Returns whether the gateway has memory for so many more bytes of this device.
-    pub fn may_grow(&self, bytes: usize) -> bool {
+    /// Returns whether the memory limits allow this device to use `bytes` more.
+    pub fn has_memory_for(&self, bytes: usize) -> bool {
         self.shared.bytes + bytes <= GATEWAY_BYTES_MAX || self.bytes + bytes <= DEVICE_BYTES_GRANTED
     }
 
-    /// Milliseconds until a packet is sent again. UDP needs that, so 0 means the default.
+    /// Milliseconds until a packet is retransmitted. UDP needs retransmission, so a `retry_interval` of 0 means the default.
     pub fn retry_ms(&self) -> u64 {
         match self.fx.zone().retry_interval.as_secs() {
             0 => 30_000,

@@ -19,7 +19,7 @@ pub mod code {
     pub const NOT_SUPPORTED: u8 = 3;
 }
 
-/// A row is the type of a packet, and its fields in the order of the wire.
+/// Defines [`Packet`] with its codec. Each row has the type of a packet, and its fields in wire order.
 macro_rules! packets {
     ($($kind:literal $name:ident $({ $($field:ident: $type:ty),* })?)*) => {
         /// A packet. `id` is its message id.
@@ -91,7 +91,7 @@ impl<'a> Packet<'a> {
         Packet::read(rest).filter(|_| rest.is_empty() && usize::from(length) == datagram.len())
     }
 
-    /// Encodes a packet that fits a datagram. It overwrites the buffer.
+    /// Encodes a packet into `buffer`, replacing its contents. The packet must fit in a datagram.
     pub fn encode(self, buffer: &mut Vec<u8>) -> &[u8] {
         buffer.clear();
         buffer.push(1);
@@ -117,8 +117,9 @@ impl<'a> Packet<'a> {
     }
 }
 
-/// Returns a client id as MQTT can carry it. EMQ X 4.4 takes any bytes, such as a hardware address or a C string with its NUL.
-pub(super) fn client_text(client_id: &[u8]) -> Cow<'_, str> {
+/// Converts a client id to valid MQTT text. EMQ X 4.4 accepts any bytes, such as a hardware address or a C string with its
+/// NUL.
+pub(super) fn client_id_text(client_id: &[u8]) -> Cow<'_, str> {
     match str::from_utf8(client_id) {
         Ok(text) if !text.contains('\0') => text.into(),
         _ => client_id.escape_ascii().to_string().into(),
@@ -148,7 +149,7 @@ impl Flags {
         self.0 & bits == bits
     }
 
-    /// QoS -1 counts as 0.
+    /// The QoS level. QoS -1 counts as 0.
     pub fn qos(self) -> QoS {
         QoS::from_bits(self.0 >> 5 & 3).unwrap_or_default()
     }
@@ -172,7 +173,7 @@ pub enum TopicKind {
     Reserved,
 }
 
-/// A value with an encoding.
+/// A packet field that can be read from and written to the wire.
 pub(super) trait Field<'a>: Sized {
     fn read(rest: &mut &'a [u8]) -> Option<Self>;
     fn write(self, out: &mut Vec<u8>);
@@ -208,7 +209,7 @@ impl Field<'_> for Flags {
     }
 }
 
-/// The rest of the packet.
+/// A byte slice takes the rest of the packet.
 impl<'a> Field<'a> for &'a [u8] {
     fn read(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
         Some(std::mem::take(rest))
@@ -219,7 +220,7 @@ impl<'a> Field<'a> for &'a [u8] {
     }
 }
 
-/// A field before which the packet may end.
+/// An optional field, which is absent if the packet ends before it.
 impl<'a, T: Field<'a>> Field<'a> for Option<T> {
     fn read(rest: &mut &'a [u8]) -> Option<Option<T>> {
         if rest.is_empty() { Some(None) } else { T::read(rest).map(Some) }

@@ -1,13 +1,13 @@
-//! Recognises a copy of a QoS 1 or 2 PUBLISH that the broker has accepted.
+//! Recognises a duplicate of a QoS 1 or 2 PUBLISH that the broker has accepted.
 //!
-//! A copy has the message id and the content of its original. But so has the next reading of firmware that uses one id for all its
-//! messages. In doubt a message counts as new, because a duplicate does less harm than a loss.
+//! A duplicate has the message id and the content of its original. But so may a new message from firmware that uses one id
+//! for all its messages. In doubt a message counts as new, because a duplicate does less harm than a loss.
 
 use std::collections::VecDeque;
 
 use mqtt::Now;
 
-/// Fewer than the values of a counter with 8 bits.
+/// Maximum number of remembered messages. It is below 256, so that ids from a wrapped 8-bit counter are no duplicates.
 const ENTRIES_MAX: usize = 240;
 /// A device gives up after at most 5 repetitions, 15 s apart (§7.2).
 const RETRANSMISSION_MS: u32 = 120_000;
@@ -17,17 +17,17 @@ const NETWORK_MS: u32 = 5_000;
 /// The identity of a PUBLISH.
 #[derive(Clone, Copy, Default)]
 pub struct Fingerprint {
-    /// Of topic, payload and all flags but DUP.
+    /// A hash of the topic, the payload and all flags except DUP.
     pub hash: u32,
     pub id: u16,
     pub is_dup: bool,
-    /// It has QoS 2, and its PUBREL has not come.
+    /// True if the message has QoS 2, and its PUBREL has not arrived.
     pub awaits_release: bool,
 }
 
 /// The way in which a device chooses message ids, judged by its last two messages.
 #[derive(Clone, Copy, Default)]
-enum Numbering {
+enum MessageIdPattern {
     #[default]
     Unknown,
     Changing,
@@ -35,35 +35,35 @@ enum Numbering {
 }
 
 #[derive(Default)]
-pub struct Repeats {
-    /// With the low bits of the time of each, the oldest first.
+pub struct DuplicateDetector {
+    /// The recently accepted messages, oldest first, each with the low 32 bits of its time.
     #[allow(clippy::box_collection, reason = "an idle device pays for one pointer")]
     recent: Option<Box<VecDeque<(Fingerprint, u32)>>>,
     last_id: Option<u16>,
-    numbering: Numbering,
+    numbering: MessageIdPattern,
 }
 
-impl Repeats {
-    pub fn is_copy(&mut self, new: Fingerprint, now: Now) -> bool {
-        let Some(&mut (old, at)) = self.latest(new.id).filter(|(old, _)| old.hash == new.hash) else {
+impl DuplicateDetector {
+    pub fn is_duplicate(&mut self, new: Fingerprint, now: Now) -> bool {
+        let Some(&mut (old, at)) = self.latest_with_id(new.id).filter(|(old, _)| old.hash == new.hash) else {
             return false;
         };
         let is_retransmission = new.is_dup && age(at, now) < RETRANSMISSION_MS;
         old.awaits_release
             || match self.numbering {
                 // A retransmission may overtake its original.
-                Numbering::Unknown => is_retransmission || (old.is_dup && age(at, now) < NETWORK_MS),
-                Numbering::Changing => is_retransmission || age(at, now) < NETWORK_MS,
-                Numbering::Fixed => false,
+                MessageIdPattern::Unknown => is_retransmission || (old.is_dup && age(at, now) < NETWORK_MS),
+                MessageIdPattern::Changing => is_retransmission || age(at, now) < NETWORK_MS,
+                MessageIdPattern::Fixed => false,
             }
     }
 
-    /// Notes an accepted message. Without `may_grow` it replaces the oldest one.
+    /// Records an accepted message. If `may_grow` is false and the list is full, the message replaces the oldest entry.
     pub fn remember(&mut self, new: Fingerprint, may_grow: bool, now: Now) {
         self.numbering = match self.last_id.replace(new.id) {
-            None => Numbering::Unknown,
-            Some(id) if id == new.id => Numbering::Fixed,
-            Some(_) => Numbering::Changing,
+            None => MessageIdPattern::Unknown,
+            Some(id) if id == new.id => MessageIdPattern::Fixed,
+            Some(_) => MessageIdPattern::Changing,
         };
         let recent = self.recent.get_or_insert_default();
         let is_full = recent.len() == if may_grow { ENTRIES_MAX } else { recent.capacity().min(ENTRIES_MAX) };
@@ -73,8 +73,8 @@ impl Repeats {
         recent.push_back((new, now.0 as u32));
     }
 
-    pub fn release(&mut self, id: u16) {
-        if let Some((old, _)) = self.latest(id) {
+    pub fn mark_released(&mut self, id: u16) {
+        if let Some((old, _)) = self.latest_with_id(id) {
             old.awaits_release = false;
         }
     }
@@ -94,7 +94,7 @@ impl Repeats {
         self.recent.as_ref().map_or(0, |recent| recent.capacity() * size_of::<(Fingerprint, u32)>())
     }
 
-    fn latest(&mut self, id: u16) -> Option<&mut (Fingerprint, u32)> {
+    fn latest_with_id(&mut self, id: u16) -> Option<&mut (Fingerprint, u32)> {
         self.recent.as_mut()?.iter_mut().rfind(|(old, _)| old.id == id)
     }
 }

@@ -1,4 +1,4 @@
-//! The topic ids of persistent sessions on their way to the disk (ADR 0057). A device learns an id only after that.
+//! Writes the topic ids of persistent sessions to disk (ADR 0057). A device learns an id only after that write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,10 +8,11 @@ use mqtt::Now;
 use crate::session::SessionId;
 
 const POLL_MS: u64 = 2;
-/// The requests of a device wait during a write, so only the answers to earlier ones add up.
+/// Maximum number of withheld datagrams. New requests of a device wait during a write, so only answers to earlier ones pile
+/// up.
 const HELD_MAX: usize = 256;
 
-/// One record for each client id, which all nodes share.
+/// The store of topic ids, with one record for each client id. All nodes share it.
 pub trait TopicStore: Send {
     /// Returns this node's copy of a record.
     fn read(&self, client_id: &str) -> Option<Arc<[u8]>>;
@@ -19,13 +20,13 @@ pub trait TopicStore: Send {
     /// Begins to replace or remove a record.
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>);
 
-    /// Returns true once for each write that has ended, in their order.
+    /// Returns true once for each finished write, in the order of the writes.
     fn poll_written(&mut self) -> bool;
 
     /// Returns whether records may be added or grow.
     fn has_capacity(&self) -> bool;
 
-    /// Returns false if another node may have records that this one lacks.
+    /// Returns false if another node may have records that this node lacks.
     fn is_complete(&self) -> bool;
 }
 
@@ -33,22 +34,22 @@ pub trait TopicStore: Send {
 #[derive(Default)]
 pub struct Storage {
     pub store: Option<Box<dyn TopicStore>>,
-    waiting: BTreeMap<SessionId, Waiting>,
+    waiting: BTreeMap<SessionId, PendingSave>,
     writes: VecDeque<SessionId>,
-    /// The number of the first of `writes`.
+    /// The sequence number of the first write in `writes`.
     written: u64,
     poll_at: Now,
 }
 
 #[derive(Default)]
-struct Waiting {
-    /// The number of the write with the latest change; `None` until that begins.
+struct PendingSave {
+    /// The sequence number of the write that has the latest change; `None` until that write begins.
     write: Option<u64>,
     held: Vec<Vec<u8>>,
 }
 
 impl Storage {
-    pub fn note_change(&mut self, session: SessionId) {
+    pub fn schedule_write(&mut self, session: SessionId) {
         if self.store.is_some() {
             self.waiting.entry(session).or_default().write = None;
         }
@@ -58,8 +59,8 @@ impl Storage {
         self.waiting.contains_key(&session)
     }
 
-    /// Keeps a datagram until the write has ended. Returns false if the session waits for none.
-    pub fn hold(&mut self, session: SessionId, datagram: &[u8]) -> bool {
+    /// Withholds a datagram until the session's write has finished. Returns false if the session waits for no write.
+    pub fn withhold_datagram(&mut self, session: SessionId, datagram: &[u8]) -> bool {
         let Some(waiting) = self.waiting.get_mut(&session) else { return false };
         if waiting.held.len() < HELD_MAX {
             waiting.held.push(datagram.into());
@@ -69,7 +70,7 @@ impl Storage {
 
     /// Begins the write of a session that has changed.
     pub fn save(&mut self, session: SessionId, client_id: &str, record: impl FnOnce() -> Option<Vec<u8>>) {
-        if let Some(Waiting { write: write @ None, .. }) = self.waiting.get_mut(&session)
+        if let Some(PendingSave { write: write @ None, .. }) = self.waiting.get_mut(&session)
             && let Some(store) = &mut self.store
         {
             *write = Some(self.written + self.writes.len() as u64);
@@ -78,7 +79,7 @@ impl Storage {
         }
     }
 
-    /// Returns a session whose wait has ended, with its datagrams.
+    /// Returns a session whose write has finished, with its withheld datagrams.
     pub fn next_saved(&mut self, now: Now) -> Option<(SessionId, Vec<Vec<u8>>)> {
         self.poll_at = now.plus(POLL_MS);
         while self.store.as_mut()?.poll_written() {

@@ -21,7 +21,7 @@ use super::packet::Packet::{self, *};
 use crate::datagram::{Machine, Peer};
 use crate::recorder::{Call, Recorder};
 use crate::seed::Seed;
-use crate::session::{End, Event, Loss, SessionId};
+use crate::session::{EndReason, Event, LossReason, SessionId};
 
 const ACCEPTED: Packet<'_> = Connack { code: 0 };
 const BYE: Packet<'_> = Packet::DISCONNECT;
@@ -171,7 +171,7 @@ fn acked(kind: AckKind, packet_id: u16) -> Call {
     Call::Ack { kind, packet_id }
 }
 
-fn dropped(topic: &str, loss: Loss) -> Call {
+fn dropped(topic: &str, loss: LossReason) -> Call {
     Call::Dropped { topic: topic.into(), loss }
 }
 

@@ -4,44 +4,44 @@ use std::hash::BuildHasher;
 
 use config::gateways::Sn;
 
-use super::io::{DEVICE_BYTES_GRANTED, Io, Shared};
+use super::io::{DEVICE_BYTES_GRANTED, DeviceIo, GatewayTables};
 use super::packet::{Field, PAYLOAD_BYTES_MAX, TopicKind};
-use super::sleep::Sleep;
+use super::sleep::StoredSleep;
 use super::will::WillParts;
 use crate::seed::Seed;
 
-/// A topic counts as its name and these bytes.
+/// The overhead that is added to the name of each topic when memory is counted.
 const ENTRY_BYTES: usize = 32;
 const BYTES_MAX: usize = 1 << 20;
-/// Each change of a persistent session writes all its topics.
+/// The size limit for a persistent session. It is lower, because each change writes all topics of the session.
 const PERSISTENT_BYTES_MAX: usize = 128 << 10;
 const PERSISTENT_IDS_MAX: u16 = (PERSISTENT_BYTES_MAX / ENTRY_BYTES) as u16;
 /// 0xFFFF is reserved (§5.3.11).
 const ID_MAX: u16 = 0xFFFE;
 const FORMAT: u8 = 1;
-/// The entry with this reserved id has a [`Sleep`] as its name. Earlier releases keep it like a topic that nobody uses.
+/// The entry with this reserved id has an encoded [`StoredSleep`] as its name. Earlier releases keep it as an unused topic.
 const SLEEP_ID: u16 = 0xFFFF;
 
-/// A fact about a topic.
+/// A flag on a registered topic.
 #[derive(Clone, Copy)]
-pub enum Mark {
-    /// The device has its id.
+pub enum TopicFlag {
+    /// The device knows the id of the topic.
     Known = 1,
     Subscribed = 2,
 }
 
 #[derive(Default)]
-pub struct Topics {
-    /// In the order of their ids.
-    entries: Vec<Entry>,
+pub struct TopicIdTable {
+    /// The registered topics, sorted by id.
+    entries: Vec<RegisteredTopic>,
     bytes: u32,
     last_id: u16,
     is_persistent: bool,
-    /// The device may have ids that are missing here.
+    /// True if the device may have topic ids that are missing in this table.
     is_in_doubt: bool,
 }
 
-struct Entry {
+struct RegisteredTopic {
     /// A device may register any bytes. They are checked when it publishes.
     name: Box<[u8]>,
     hash: u32,
@@ -49,33 +49,35 @@ struct Entry {
     marks: u8,
 }
 
-impl Topics {
+impl TopicIdTable {
     /// Returns the topics of a clean session, and removes the record of an earlier one.
-    pub fn clean(client_id: &str, io: &mut Io<'_>) -> Topics {
+    pub fn for_clean_session(client_id: &str, io: &mut DeviceIo<'_>) -> TopicIdTable {
         if io.shared.storage.store.as_ref().is_some_and(|store| store.read(client_id).is_some()) {
-            io.shared.storage.note_change(io.session);
+            io.shared.storage.schedule_write(io.session);
         }
-        Topics::default()
+        TopicIdTable::default()
     }
 
     /// Returns the topics of a persistent session.
-    pub fn load(client_id: &str, session_present: bool, io: &mut Io<'_>) -> Topics {
-        let empty = Topics { is_persistent: true, ..Topics::default() };
+    pub fn load(client_id: &str, session_present: bool, io: &mut DeviceIo<'_>) -> TopicIdTable {
+        let empty = TopicIdTable { is_persistent: true, ..TopicIdTable::default() };
         let Some(store) = &io.shared.storage.store else { return empty };
-        let stored = store.read(client_id).and_then(|record| Topics::decode(&record, io.shared.seed));
+        let stored = store.read(client_id).and_then(|record| TopicIdTable::decode(&record, io.shared.seed));
         let is_in_doubt = !store.is_complete() || stored.as_ref().is_some_and(|topics| topics.is_in_doubt);
         if session_present {
-            return stored
-                .map_or(Topics { is_in_doubt: true, ..empty }, |topics| Topics { is_in_doubt, ..topics });
+            return stored.map_or(TopicIdTable { is_in_doubt: true, ..empty }, |topics| TopicIdTable {
+                is_in_doubt,
+                ..topics
+            });
         }
         if stored.is_some() || store.has_capacity() {
-            io.shared.storage.note_change(io.session);
+            io.shared.storage.schedule_write(io.session);
         }
         // CONNACK cannot tell a device that its session has ended, so it may still use the old ids.
-        Topics { last_id: stored.map_or(0, |old| old.last_id), is_in_doubt, ..empty }
+        TopicIdTable { last_id: stored.map_or(0, |old| old.last_id), is_in_doubt, ..empty }
     }
 
-    /// Normal and predefined ids are one space. The kind only decides if an id was predefined after its registration.
+    /// Returns the topic of an id. Normal and predefined ids are one space; `kind` matters only if an id is both.
     pub fn name<'a>(&'a self, kind: TopicKind, id: u16, settings: &'a Sn) -> Option<&'a [u8]> {
         let own =
             || self.position(id).ok().filter(|_| id != SLEEP_ID).map(|index| &*self.entries[index].name);
@@ -84,9 +86,11 @@ impl Topics {
     }
 
     /// Returns how a PUBLISH names a topic to the device; `None` if that needs a REGISTER.
-    pub fn address(&self, name: &[u8], io: &Io<'_>) -> Option<(TopicKind, u16)> {
+    pub fn topic_id_for_publish(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<(TopicKind, u16)> {
         match self.find(name, io) {
-            Some(entry) => (entry.marks & Mark::Known as u8 != 0).then_some((TopicKind::Normal, entry.id)),
+            Some(entry) => {
+                (entry.marks & TopicFlag::Known as u8 != 0).then_some((TopicKind::Normal, entry.id))
+            }
             None => match io.shared.predefined_ids.get(name) {
                 Some(id) => Some((TopicKind::Predefined, *id)),
                 None => Some((TopicKind::Short, u16::from_be_bytes(name.try_into().ok()?))),
@@ -94,12 +98,12 @@ impl Topics {
         }
     }
 
-    pub fn id(&self, name: &[u8], io: &Io<'_>) -> Option<u16> {
+    pub fn id(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<u16> {
         self.find(name, io).map(|entry| entry.id).or_else(|| io.shared.predefined_ids.get(name).copied())
     }
 
-    /// Returns the id of a topic, which may be new; `None` at a limit.
-    pub fn register(&mut self, name: &[u8], io: &mut Io<'_>) -> Option<u16> {
+    /// Returns the id of a topic, and assigns a new id if needed. Returns `None` if a limit is reached.
+    pub fn register(&mut self, name: &[u8], io: &mut DeviceIo<'_>) -> Option<u16> {
         if let Some(id) = self.id(name, io) {
             return Some(id);
         }
@@ -108,21 +112,22 @@ impl Topics {
             Some(store) if self.is_persistent => store.has_capacity().then_some(PERSISTENT_BYTES_MAX)?,
             _ => BYTES_MAX,
         };
-        // Topics have their own grant. Otherwise a waiting message would use up the memory for its id, and be dropped.
-        let has_memory = self.bytes() + bytes <= DEVICE_BYTES_GRANTED || io.may_grow(bytes);
+        // Topics have their own guaranteed memory. Otherwise a queued message would use up the memory for its id, and be
+        // dropped.
+        let has_memory = self.bytes() + bytes <= DEVICE_BYTES_GRANTED || io.has_memory_for(bytes);
         if self.bytes() + bytes > bytes_max || name.len() > PAYLOAD_BYTES_MAX || !has_memory {
             return None;
         }
         let id = self.next_id(io)?;
         self.insert(id, 0, name, io.shared.seed)?;
         (self.last_id, self.is_in_doubt) = (id, false);
-        self.note_change(io);
+        self.schedule_write(io);
         Some(id)
     }
 
-    /// Counts up from the highest predefined id. In doubt it leaves out all ids that another node can have counted to, and a random
-    /// number more, as that node may have been in doubt too.
-    fn next_id(&self, io: &Io<'_>) -> Option<u16> {
+    /// Returns the next free id above the highest predefined id. If ids may be missing here, it skips all ids that another
+    /// node can have assigned, and a random number more, as that node may have skipped ids too.
+    fn next_id(&self, io: &DeviceIo<'_>) -> Option<u16> {
         let predefined = io.shared.settings.predefined.last_key_value().map_or(0, |(id, _)| *id);
         let ids = u32::from(ID_MAX.saturating_sub(predefined));
         let mut start = u32::from(self.last_id.saturating_sub(predefined));
@@ -135,34 +140,36 @@ impl Topics {
             .find(|id| self.position(*id).is_err())
     }
 
-    pub fn mark(&mut self, id: u16, mark: Mark, io: &mut Io<'_>) {
-        self.change(id, io, |marks| marks | mark as u8);
+    pub fn mark(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
+        self.update_marks(id, io, |marks| marks | mark as u8);
     }
 
-    pub fn unmark(&mut self, id: u16, mark: Mark, io: &mut Io<'_>) {
-        self.change(id, io, |marks| marks & !(mark as u8));
+    pub fn unmark(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
+        self.update_marks(id, io, |marks| marks & !(mark as u8));
     }
 
     /// Returns the lowest id above `id` whose topic the device has subscribed.
-    pub fn subscribed_after(&self, id: u16) -> Option<u16> {
+    pub fn next_subscribed_id(&self, id: u16) -> Option<u16> {
         let later = &self.entries[self.entries.partition_point(|entry| entry.id <= id)..];
-        later.iter().find(|entry| entry.marks & Mark::Subscribed as u8 != 0).map(|entry| entry.id)
+        later.iter().find(|entry| entry.marks & TopicFlag::Subscribed as u8 != 0).map(|entry| entry.id)
     }
 
     /// Returns the latest sleep of a client id, if the store has one.
-    pub fn stored_sleep(client_id: &str, shared: &Shared) -> Option<Sleep> {
-        Topics::decode(&shared.storage.store.as_ref()?.read(client_id)?, shared.seed)?.sleep()
+    pub fn stored_sleep(client_id: &str, shared: &GatewayTables) -> Option<StoredSleep> {
+        TopicIdTable::decode(&shared.storage.store.as_ref()?.read(client_id)?, shared.seed)?.last_sleep()
     }
 
-    pub fn sleep(&self) -> Option<Sleep> {
-        Sleep::decode(&self.entries[self.position(SLEEP_ID).ok()?].name)
+    pub fn last_sleep(&self) -> Option<StoredSleep> {
+        StoredSleep::decode(&self.entries[self.position(SLEEP_ID).ok()?].name)
     }
 
-    /// Notes the sleep of a persistent session. A duration down to half of the stored one is not worth a write.
-    pub fn note_sleep(&mut self, seconds: u16, will: Option<&WillParts>, io: &mut Io<'_>) {
+    /// Stores the sleep of a persistent session. To save writes, the stored duration is kept if the new one is up to 50 %
+    /// shorter.
+    pub fn record_sleep(&mut self, seconds: u16, will: Option<&WillParts>, io: &mut DeviceIo<'_>) {
         let Some(store) = io.shared.storage.store.as_ref().filter(|_| self.is_persistent) else { return };
-        let stored = self.sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
-        let mut new = Sleep::encode(stored.unwrap_or(seconds), will);
+        let stored =
+            self.last_sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
+        let mut new = StoredSleep::encode(stored.unwrap_or(seconds), will);
         let old = self.position(SLEEP_ID).ok();
         if old.map_or(&[][..], |index| &self.entries[index].name) == new {
             return;
@@ -177,21 +184,23 @@ impl Topics {
             self.insert(SLEEP_ID, 0, &new, io.shared.seed);
         }
         if old.is_some() || !new.is_empty() {
-            self.note_change(io);
+            self.schedule_write(io);
         }
     }
 
-    /// The device is awake for good. After a crash, its next PINGREQ must not pass for that of a sleeper.
-    pub fn end_sleep(&mut self, io: &mut Io<'_>) {
+    /// Removes the stored sleep, so that after a crash the device's next PINGREQ is not mistaken for a wake-up.
+    pub fn end_sleep(&mut self, io: &mut DeviceIo<'_>) {
         if let Ok(index) = self.position(SLEEP_ID) {
             self.bytes -= (ENTRY_BYTES + self.entries.remove(index).name.len()) as u32;
-            self.note_change(io);
+            self.schedule_write(io);
         }
     }
 
-    /// Returns a topic of at most this length whose id the device has.
-    pub fn any_known(&self, bytes_max: usize) -> Option<(u16, &[u8])> {
-        let fits = |entry: &&Entry| entry.marks & Mark::Known as u8 != 0 && entry.name.len() <= bytes_max;
+    /// Returns any topic whose id the device knows, and whose name has at most `bytes_max` bytes.
+    pub fn any_known_topic(&self, bytes_max: usize) -> Option<(u16, &[u8])> {
+        let fits = |entry: &&RegisteredTopic| {
+            entry.marks & TopicFlag::Known as u8 != 0 && entry.name.len() <= bytes_max
+        };
         self.entries.iter().find(fits).map(|entry| (entry.id, &*entry.name))
     }
 
@@ -212,13 +221,13 @@ impl Topics {
         Some(record)
     }
 
-    fn decode(record: &[u8], seed: Seed) -> Option<Topics> {
+    fn decode(record: &[u8], seed: Seed) -> Option<TopicIdTable> {
         let rest = &mut record.strip_prefix(&[FORMAT])?;
-        let mut topics = Topics {
+        let mut topics = TopicIdTable {
             is_in_doubt: u8::read(rest)? != 0,
             last_id: u16::read(rest)?,
             is_persistent: true,
-            ..Topics::default()
+            ..TopicIdTable::default()
         };
         while !rest.is_empty() && topics.bytes() <= PERSISTENT_BYTES_MAX {
             let (id, marks, length) = (u16::read(rest)?, u8::read(rest)?, usize::from(u16::read(rest)?));
@@ -237,22 +246,25 @@ impl Topics {
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(1 + self.entries.len() / 4);
         }
-        self.entries.insert(index, Entry { name: name.into(), hash: seed.hash_one(name) as u32, id, marks });
+        self.entries.insert(
+            index,
+            RegisteredTopic { name: name.into(), hash: seed.hash_one(name) as u32, id, marks },
+        );
         self.bytes += (ENTRY_BYTES + name.len()) as u32;
         Some(())
     }
 
-    fn change(&mut self, id: u16, io: &mut Io<'_>, change: impl FnOnce(u8) -> u8) {
+    fn update_marks(&mut self, id: u16, io: &mut DeviceIo<'_>, change: impl FnOnce(u8) -> u8) {
         let Ok(index) = self.position(id) else { return };
         let marks = change(self.entries[index].marks);
         if std::mem::replace(&mut self.entries[index].marks, marks) != marks {
-            self.note_change(io);
+            self.schedule_write(io);
         }
     }
 
-    fn note_change(&self, io: &mut Io<'_>) {
+    fn schedule_write(&self, io: &mut DeviceIo<'_>) {
         if self.is_persistent {
-            io.shared.storage.note_change(io.session);
+            io.shared.storage.schedule_write(io.session);
         }
     }
 
@@ -260,7 +272,7 @@ impl Topics {
         self.entries.binary_search_by_key(&id, |entry| entry.id)
     }
 
-    fn find(&self, name: &[u8], io: &Io<'_>) -> Option<&Entry> {
+    fn find(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<&RegisteredTopic> {
         let hash = io.shared.seed.hash_one(name) as u32;
         self.entries.iter().find(|entry| entry.hash == hash && *entry.name == *name)
     }

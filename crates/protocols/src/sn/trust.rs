@@ -1,65 +1,74 @@
-//! The proof that a device receives at its address (ADR 0070). Until then its messages take from the allowance of its network.
+//! Verifies that a device receives at its address (ADR 0070). Until then, the amplification limit of its network applies.
 //!
 //! The proof is the answer to a REGISTER or a QoS 1 message with a random message id. Anything else could be forged blindly.
 
 use std::hash::BuildHasher;
 
-use super::io::Io;
+use super::io::DeviceIo;
 use crate::allowance::{BURST_BYTES, HEADER_BYTES};
 
-/// A datagram of a device pays for so many times its size, as in QUIC.
+/// Each datagram from a device allows the gateway to send this many times its size, as in QUIC.
 const CREDIT_FACTOR: usize = 3;
 const CREDIT_BYTES_MAX: u16 = 4 << 10;
-/// Challenges that need no allowance. So a flood in the same network does not keep a device from its proof.
+/// The number of challenges that bypass the amplification limit, so that a flood in the same network cannot block
+/// verification.
 const CHALLENGES_MAX: u8 = 4;
-/// An address that has ignored all of them is likely a victim, and pays so many times the size.
+/// An address that has ignored all challenges is probably a victim of spoofing, and is charged this many times a datagram's
+/// size.
 const SILENCE_FACTOR: usize = 4;
-/// A wrong answer takes this from a second allowance of the network, so guessing an id takes a day on average.
+/// The charge for a wrong answer, taken from a second token bucket of the network. Guessing an id then takes a day on
+/// average.
 const GUESS_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy)]
-pub struct Trust {
+pub struct AddressVerification {
     credit_bytes: u16,
     challenges: u8,
-    proof: Proof,
+    proof: VerificationState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Proof {
+enum VerificationState {
     Given,
-    /// The wrong answers that the device may still give. With this limit, one device does not use up the guesses of its network.
+    /// Not verified yet, with the number of wrong answers still allowed. So one device cannot use up the guesses of its
+    /// network.
     Open(u8),
 }
 
-impl Trust {
-    pub const NEW: Trust = Trust { credit_bytes: 0, challenges: CHALLENGES_MAX, proof: Proof::Open(16) };
+impl AddressVerification {
+    pub const NEW: AddressVerification = AddressVerification {
+        credit_bytes: 0,
+        challenges: CHALLENGES_MAX,
+        proof: VerificationState::Open(16),
+    };
 
-    pub fn note_datagram(&mut self, bytes: usize) {
+    pub fn credit_received_datagram(&mut self, bytes: usize) {
         let credit = usize::from(self.credit_bytes) + CREDIT_FACTOR * (HEADER_BYTES + bytes);
         self.credit_bytes = credit.min(CREDIT_BYTES_MAX.into()) as u16;
         self.challenges = CHALLENGES_MAX.min(self.challenges + 1);
     }
 
-    /// Returns false if no challenge is free.
+    /// Uses one of the challenges that bypass the amplification limit. Returns false if none is left.
     pub fn take_challenge(&mut self) -> bool {
         self.challenges.checked_sub(1).map(|left| self.challenges = left).is_some()
     }
 }
 
-impl Io<'_> {
-    pub fn is_proved(&self) -> bool {
-        self.trust.proof == Proof::Given || !self.shared.settings.verify_address
+impl DeviceIo<'_> {
+    pub fn is_address_verified(&self) -> bool {
+        self.trust.proof == VerificationState::Given || !self.shared.settings.verify_address
     }
 
-    /// Pays for a datagram with a payload or a topic of this length. Returns false if it has to wait.
-    pub fn pay(&mut self, bytes: usize) -> bool {
-        let Some(peer) = self.peer.filter(|_| !self.is_proved()) else { return true };
+    /// Charges a datagram with a payload or topic of this length to the amplification limit. Returns false if it has to
+    /// wait.
+    pub fn try_charge_datagram(&mut self, bytes: usize) -> bool {
+        let Some(peer) = self.peer.filter(|_| !self.is_address_verified()) else { return true };
         let bytes = HEADER_BYTES + bytes;
         match usize::from(self.trust.credit_bytes).checked_sub(bytes) {
             Some(left) => self.trust.credit_bytes = left as u16,
             None => {
                 let factor = if self.trust.challenges == 0 { SILENCE_FACTOR } else { 1 };
-                return self.shared.allowance.spend(
+                return self.shared.allowance.try_spend(
                     peer.ip,
                     (factor * bytes).min(BURST_BYTES as usize),
                     self.now,
@@ -75,15 +84,15 @@ impl Io<'_> {
         (self.shared.seed.hash_one(("id", self.shared.random_ids)) as u16 & 0x7FFF).max(1)
     }
 
-    /// Takes an answer to a challenge.
-    pub fn judge(&mut self, is_right: bool) {
-        let Some(peer) = self.peer.filter(|_| !self.is_proved()) else { return };
-        let Proof::Open(left @ 1..) = self.trust.proof else { return };
-        if self.shared.guesses.spend(peer.ip, GUESS_BYTES, self.now) && is_right {
+    /// Records a right or wrong answer to a challenge. A right answer verifies the address.
+    pub fn record_challenge_answer(&mut self, is_right: bool) {
+        let Some(peer) = self.peer.filter(|_| !self.is_address_verified()) else { return };
+        let VerificationState::Open(left @ 1..) = self.trust.proof else { return };
+        if self.shared.guesses.try_spend(peer.ip, GUESS_BYTES, self.now) && is_right {
             self.shared.guesses.refund(peer.ip, GUESS_BYTES);
-            self.trust.proof = Proof::Given;
+            self.trust.proof = VerificationState::Given;
         } else if !is_right {
-            self.trust.proof = Proof::Open(left - 1);
+            self.trust.proof = VerificationState::Open(left - 1);
         }
     }
 }

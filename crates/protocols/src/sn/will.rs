@@ -7,20 +7,20 @@ use mqtt::session::check_will;
 
 use super::packet::Flags;
 
-/// The fields of a packet beside topic and payload, at most.
+/// Maximum number of bytes of a packet with a will, in addition to the topic and the payload.
 const HEADER_BYTES: usize = 12;
 
 #[derive(Clone, Default)]
 pub struct WillParts {
     pub flags: Flags,
-    /// Empty: there is no will.
+    /// The will topic. If it is empty, there is no will.
     pub topic: Box<[u8]>,
     pub payload: Option<Box<[u8]>>,
 }
 
 impl WillParts {
-    /// Returns the will if both parts have come.
-    pub fn whole(&self) -> Option<Will<'_>> {
+    /// Returns the will if both its topic and its payload have arrived.
+    pub fn complete_will(&self) -> Option<Will<'_>> {
         self.with_payload(self.payload.as_deref()?)
     }
 
@@ -34,7 +34,7 @@ impl WillParts {
         self.topic.len() + self.payload.as_ref().map_or(0, |payload| payload.len())
     }
 
-    pub fn boxed(self) -> Option<Box<WillParts>> {
+    pub fn boxed_unless_empty(self) -> Option<Box<WillParts>> {
         (!self.topic.is_empty() || self.payload.is_some()).then(|| Box::new(self))
     }
 

@@ -1,4 +1,4 @@
-//! The machine of one connection, from its first byte to its last frame.
+//! The state machine of one STOMP connection, from its first byte to its last frame.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use mqtt::Now;
 use super::decoder::Decoder;
 use super::fault::Fault;
 use super::frame::Frame;
-use super::login::{self, Effects, Terms};
+use super::login::{self, ConnectParameters, Effects};
 use super::output::Output;
 use super::session::Session;
-use crate::session::{End, Event, SessionId, Sessions};
+use crate::session::{EndReason, Event, SessionId, Sessions};
 
-/// Milliseconds for a complete CONNECT.
+/// Milliseconds within which a new client must send a complete CONNECT.
 const GREETING_MS: u64 = 20_000;
-/// Input that is kept for a stranger, however high the limits of frames are.
+/// Maximum number of input bytes buffered for an unauthenticated client, however high the limits of frames are.
 const GREETING_BYTES_MAX: usize = 32 << 10;
 
 /// A STOMP connection. The driver passes in bytes and events, then calls [`Connection::advance`], and then writes the output.
@@ -24,7 +24,7 @@ pub struct Connection {
     settings: Arc<Stomp>,
     state: State,
     decoder: Decoder,
-    /// The start of a frame, or frames that wait for the broker.
+    /// Buffered input: an incomplete frame, or frames that wait for the broker.
     input: Vec<u8>,
     wants_input: bool,
     has_input_ended: bool,
@@ -33,7 +33,7 @@ pub struct Connection {
 
 enum State {
     Greeting { give_up_at: Now },
-    LoggingIn(Terms),
+    LoggingIn(ConnectParameters),
     Open(Box<Session>),
     Closed,
 }
@@ -64,27 +64,29 @@ impl Connection {
         }
     }
 
-    /// Notes that the client sends no more. Its complete frames are still handled.
+    /// Records that the client has closed its sending side. The complete frames received so far are still handled.
     pub fn end_input(&mut self) {
         self.has_input_ended = true;
     }
 
-    /// Handles news from the broker.
+    /// Handles an event from the broker.
     pub fn handle(&mut self, event: Event<'_>, now: Now, fx: &mut dyn Sessions) {
         match (&mut self.state, event) {
             (State::LoggingIn(terms), Event::Connected { assigned_id, session_present, .. }) => {
                 let version = self.output.version.name();
-                let mut frame = self.output.frame("CONNECTED");
+                let mut frame = self.output.begin_frame("CONNECTED");
                 frame.header("server", "emqx-stomp/1.2").header("version", version);
                 if terms.is_persistent {
                     frame.header("session-present", if session_present { "true" } else { "false" });
                 }
-                frame.header("heart-beat", &terms.beats.answer()).end(&[]);
+                frame.header("heart-beat", &terms.beats.connected_header()).finish_with_body(&[]);
                 self.state = State::Open(Box::new(Session::new(self.id, assigned_id, terms)));
             }
-            (State::LoggingIn(_), Event::Ended(reason)) => self.refuse(login::refusal(reason), None, now),
+            (State::LoggingIn(_), Event::Ended(reason)) => {
+                self.refuse(login::refusal_fault(reason), None, now)
+            }
             (State::Open(session), Event::Ended(reason)) => {
-                session.ended(reason, &mut self.output, now);
+                session.handle_broker_end(reason, &mut self.output, now);
                 self.enter_closed();
             }
             (State::Open(session), event) => session.handle(event, &mut self.output, now, fx),
@@ -96,16 +98,16 @@ impl Connection {
     pub fn advance(&mut self, now: Now, fx: &mut dyn Effects) {
         if let State::Open(session) = &mut self.state {
             if !self.wants_input {
-                // The heart-beats of a client that is not read wait in its socket.
+                // Under back-pressure the client's heart-beats wait unread in its socket, so the client must not time out.
                 session.beats.heard_at = now;
             }
-            if let Some(end) = session.answer(&mut self.output) {
+            if let Some(end) = session.write_receipts(&mut self.output) {
                 return self.close(end, fx);
             }
         }
-        self.read_kept_frames(now, fx);
+        self.read_buffered_frames(now, fx);
         let end = match &mut self.state {
-            State::Greeting { give_up_at } => (now >= *give_up_at).then_some(End::TimedOut),
+            State::Greeting { give_up_at } => (now >= *give_up_at).then_some(EndReason::TimedOut),
             State::Open(session) => session.expire(&mut self.output, now, fx),
             State::LoggingIn(_) | State::Closed => None,
         };
@@ -114,7 +116,7 @@ impl Connection {
         }
     }
 
-    fn read_kept_frames(&mut self, now: Now, fx: &mut dyn Effects) {
+    fn read_buffered_frames(&mut self, now: Now, fx: &mut dyn Effects) {
         let input = std::mem::take(&mut self.input);
         let mut rest = &input[..];
         self.read_frames(&mut rest, now, fx);
@@ -126,7 +128,9 @@ impl Connection {
             State::Greeting { .. } if self.input.len() > GREETING_BYTES_MAX => {
                 self.refuse(Fault::Rule("The first frame exceeds 32 kB"), None, now);
             }
-            State::Open(session) if self.has_input_ended && self.wants_input => session.end(End::Lost, now),
+            State::Open(session) if self.has_input_ended && self.wants_input => {
+                session.end(EndReason::Lost, now)
+            }
             _ => {}
         }
     }
@@ -135,7 +139,7 @@ impl Connection {
         loop {
             self.wants_input = match &mut self.state {
                 State::Greeting { .. } => true,
-                State::Open(session) => session.proceed(fx),
+                State::Open(session) => session.run_pending_steps(fx),
                 State::LoggingIn(_) | State::Closed => false,
             };
             if !self.wants_input || input.is_empty() {
@@ -148,7 +152,7 @@ impl Connection {
                         self.refuse(fault, Some(frame), now);
                     }
                 }
-                Err(fault) => self.refuse(fault, self.decoder.head(input), now),
+                Err(fault) => self.refuse(fault, self.decoder.partial_frame(input), now),
             }
         }
     }
@@ -164,15 +168,15 @@ impl Connection {
 
     fn refuse(&mut self, fault: Fault, frame: Option<Frame<'_>>, now: Now) {
         let receipt =
-            frame.and_then(|frame| self.output.version.unescape(frame.values(["receipt"])[0]?).ok());
+            frame.and_then(|frame| self.output.version.unescape(frame.header_values(["receipt"])[0]?).ok());
         if let State::Open(session) = &mut self.state {
             return session.refuse(receipt.map(Into::into), fault, now);
         }
-        self.output.error(&fault, receipt.as_deref());
+        self.output.write_error(&fault, receipt.as_deref());
         self.enter_closed();
     }
 
-    fn close(&mut self, end: End, fx: &mut dyn Effects) {
+    fn close(&mut self, end: EndReason, fx: &mut dyn Effects) {
         if let State::Open(session) = &mut self.state {
             session.drop_parked(fx);
         }
@@ -189,7 +193,7 @@ impl Connection {
     pub fn wake_at(&self) -> Option<Now> {
         match &self.state {
             State::Greeting { give_up_at } => Some(*give_up_at),
-            State::Open(session) if session.can_answer(&self.output) => Some(Now(0)),
+            State::Open(session) if session.can_write_receipts(&self.output) => Some(Now(0)),
             State::Open(session) => session.wake_at(),
             State::LoggingIn(_) | State::Closed => None,
         }
@@ -200,13 +204,13 @@ impl Connection {
         self.output.unwritten()
     }
 
-    /// The first frame or heart-beat among them, for a transport that takes each as a whole.
+    /// The first frame or heart-beat of the output, for a transport that sends each as a message of its own.
     pub fn first_frame(&self) -> &[u8] {
         self.output.first_frame()
     }
 
-    /// Removes the first bytes of the output.
-    pub fn written(&mut self, count: usize, now: Now) {
+    /// Removes `count` bytes from the start of the output, after the driver has written them.
+    pub fn consume_output(&mut self, count: usize, now: Now) {
         self.output.consume(count);
         if let State::Open(session) = &mut self.state {
             session.beats.sent_at = now;
@@ -223,7 +227,7 @@ impl Connection {
         matches!(self.state, State::Open(_))
     }
 
-    /// Returns whether the broker knows the client, or decides about its login.
+    /// Returns whether the client has a session in the broker, or its login is pending there.
     pub fn has_session(&self) -> bool {
         matches!(self.state, State::LoggingIn(_) | State::Open(_))
     }
@@ -233,8 +237,8 @@ impl Connection {
         matches!(self.state, State::Closed)
     }
 
-    /// Returns the client id if the gateway has had to acknowledge messages in the client's place.
-    pub fn lacks_acknowledgements(&self) -> Option<&str> {
+    /// Returns the client id if the gateway has had to acknowledge messages on behalf of the client.
+    pub fn client_id_if_auto_acked(&self) -> Option<&str> {
         let State::Open(session) = &self.state else { return None };
         session.unacknowledged.has_waived.then_some(&session.client_id)
     }

@@ -10,11 +10,11 @@ use super::frame::{Command, Frame};
 
 const UNKNOWN_COMMAND: Fault = Fault::Rule("Unknown command");
 
-/// The progress within one frame. Offsets count from its first byte.
+/// The decoder's progress within one frame. Offsets count from the first byte of the frame.
 #[derive(Debug, Default)]
 pub struct Decoder {
     command: Option<Command>,
-    /// The complete header lines. The next line begins at their end.
+    /// The range of the complete header lines. The next line begins at the end of this range.
     head: Range<usize>,
     headers: usize,
     content_length: Option<usize>,
@@ -24,10 +24,11 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Takes heart-beats and one frame from the front of `input`. After `None` the next call needs the same rest, with more bytes.
+    /// Takes heart-beats and one frame from the front of `input`. After `None`, call again with the remaining input and more
+    /// bytes.
     ///
     /// # Errors
-    /// The frame is malformed or exceeds a limit. The stream cannot go on.
+    /// The frame is malformed or exceeds a limit. The stream cannot be decoded further.
     pub fn decode<'a>(&mut self, input: &mut &'a [u8], limits: &Stomp) -> Result<Option<Frame<'a>>, Fault> {
         while let [b'\n' | b'\r', rest @ ..] = input {
             *input = rest;
@@ -37,17 +38,17 @@ impl Decoder {
                 break start;
             }
             let Some(line) = self.next_line(input, limits)? else { return Ok(None) };
-            self.note(line, limits)?;
+            self.parse_head_line(line, limits)?;
         };
         let Some(end) = self.body_end(input, start, limits)? else { return Ok(None) };
-        let head = self.head(input).ok_or(Fault::Rule("A header is not UTF-8"))?;
+        let head = self.partial_frame(input).ok_or(Fault::Rule("A header is not UTF-8"))?;
         let frame = Frame { body: input.get(start..end).unwrap_or_default(), ..head };
         (*self, *input) = (Decoder::default(), input.get(end + 1..).unwrap_or_default());
         Ok(Some(frame))
     }
 
     /// Returns the current frame with the headers so far, and without a body.
-    pub(super) fn head<'a>(&self, input: &'a [u8]) -> Option<Frame<'a>> {
+    pub(super) fn partial_frame<'a>(&self, input: &'a [u8]) -> Option<Frame<'a>> {
         let head = std::str::from_utf8(input.get(self.head.clone())?).ok()?;
         Some(Frame { command: self.command?, head, body: &[] })
     }
@@ -71,7 +72,7 @@ impl Decoder {
         }
     }
 
-    fn note(&mut self, line: &[u8], limits: &Stomp) -> Result<(), Fault> {
+    fn parse_head_line(&mut self, line: &[u8], limits: &Stomp) -> Result<(), Fault> {
         if self.command.is_none() {
             self.command = Some(Command::parse(line).ok_or(UNKNOWN_COMMAND)?);
             self.head = self.searched..self.searched;
@@ -96,7 +97,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Returns the offset of the NUL that ends the frame, once that has come.
+    /// Returns the offset of the NUL that ends the frame, once that byte has arrived.
     fn body_end(&mut self, input: &[u8], start: usize, limits: &Stomp) -> Result<Option<usize>, Fault> {
         let new = input.get(self.searched..).unwrap_or_default();
         self.searched = match self.content_length {

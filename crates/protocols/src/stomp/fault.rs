@@ -1,4 +1,4 @@
-//! The reasons for an ERROR frame. Their texts are those of EMQ X 4.4, where it has one.
+//! The reasons for an ERROR frame. The texts are those of EMQ X 4.4, where it has a text for the same reason.
 
 use std::fmt;
 
@@ -9,11 +9,11 @@ use mqtt::Reason;
 pub enum Fault {
     /// The client has broken a rule of STOMP, or a fixed limit.
     Rule(&'static str),
-    /// A frame exceeds this setting, which has this value.
+    /// A frame exceeds a limit. The fields are the name of the setting and its value.
     Limit(&'static str, usize),
     /// A frame lacks this header.
     Missing(&'static str),
-    /// There is no common version.
+    /// The client and the server have no STOMP version in common.
     Version,
     /// The credentials are wrong.
     Login,
@@ -25,7 +25,8 @@ pub enum Fault {
     UnknownTransaction(Box<str>),
     /// A transaction has this name already.
     RepeatedTransaction(Box<str>),
-    /// Messages of a persistent session, such as one with this topic, hold up all others.
+    /// Messages of a persistent session block all others, because the client has not subscribed again. The field is one of
+    /// their topics.
     NotSubscribed(Box<str>),
 }
 

@@ -48,14 +48,14 @@ impl Command {
 pub struct Frame<'a> {
     /// The first line.
     pub command: Command,
-    /// The lines of the headers, with their escapes.
+    /// The header lines, still escaped.
     pub head: &'a str,
     /// The body, without the NUL that ends it.
     pub body: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    /// Names and values, with their escapes.
+    /// The names and values of the headers, still escaped.
     pub(super) fn headers(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let mut rest = self.head;
         std::iter::from_fn(move || {
@@ -66,9 +66,9 @@ impl<'a> Frame<'a> {
         })
     }
 
-    /// The values of some headers, with their escapes. The first of a repeated header counts.
+    /// The values of the named headers, still escaped. If a header is repeated, its first value counts.
     #[inline]
-    pub(super) fn values<const N: usize>(&self, names: [&str; N]) -> [Option<&'a str>; N] {
+    pub(super) fn header_values<const N: usize>(&self, names: [&str; N]) -> [Option<&'a str>; N] {
         let mut values = [None; N];
         for (name, value) in self.headers() {
             if let Some((_, slot)) = names.iter().zip(&mut values).find(|(wanted, _)| **wanted == name) {
@@ -88,7 +88,7 @@ pub(super) enum Version {
 }
 
 impl Version {
-    /// Returns the highest version of an `accept-version`.
+    /// Returns the highest supported version that an `accept-version` header lists.
     pub fn negotiate(accepted: &str) -> Option<Version> {
         let is_accepted = |version: &Version| accepted.split(',').any(|name| name.trim() == version.name());
         [Version::V12, Version::V11, Version::V10].into_iter().find(is_accepted)
@@ -127,12 +127,16 @@ impl Version {
     }
 
     /// Unescapes the value of a header that a frame must have.
-    pub fn required<'a>(self, name: &'static str, value: Option<&'a str>) -> Result<Cow<'a, str>, Fault> {
+    pub fn unescape_required<'a>(
+        self,
+        name: &'static str,
+        value: Option<&'a str>,
+    ) -> Result<Cow<'a, str>, Fault> {
         self.unescape(value.ok_or(Fault::Missing(name))?)
     }
 
-    /// A line break never passes as it is, because it would begin another header. In a version without an escape for it, the client
-    /// reads a backslash and a letter.
+    /// Escapes a header text. A line break is never sent as it is, because it would begin another header. In a version
+    /// without an escape for it, the client sees a backslash and a letter.
     fn escape(self, mut text: &[u8], colon: &[u8], out: &mut Vec<u8>) {
         while let Some(at) = text.iter().position(|byte| matches!(byte, b'\n' | b'\r' | b':' | b'\\'))
             && let (plain, [special, rest @ ..]) = text.split_at(at)
@@ -152,34 +156,34 @@ impl Version {
     }
 }
 
-/// Appends a frame of the server. No header has a NUL, as neither the decoder nor MQTT lets one in.
-pub(super) struct Writer<'a> {
+/// Appends a server frame to a buffer. No header contains a NUL, because both the decoder and MQTT reject that byte.
+pub(super) struct FrameWriter<'a> {
     version: Version,
     out: &'a mut Vec<u8>,
 }
 
-impl<'a> Writer<'a> {
-    pub fn begin(command: &str, version: Version, out: &'a mut Vec<u8>) -> Writer<'a> {
+impl<'a> FrameWriter<'a> {
+    pub fn begin(command: &str, version: Version, out: &'a mut Vec<u8>) -> FrameWriter<'a> {
         out.reserve(256);
         out.extend_from_slice(command.as_bytes());
         out.push(b'\n');
-        Writer { version, out }
+        FrameWriter { version, out }
     }
 
-    /// Appends a header of the standard.
+    /// Appends a header that the STOMP standard defines.
     #[inline]
     pub fn header(&mut self, name: &'static str, value: &str) -> &mut Self {
         self.out.extend_from_slice(name.as_bytes());
-        self.value(value)
+        self.write_header_value(value)
     }
 
     /// Appends a header whose name a publisher has chosen.
     pub fn user_header(&mut self, name: &str, value: &str) -> &mut Self {
         self.version.escape(name.as_bytes(), br"\c", self.out);
-        self.value(value)
+        self.write_header_value(value)
     }
 
-    fn value(&mut self, value: &str) -> &mut Self {
+    fn write_header_value(&mut self, value: &str) -> &mut Self {
         self.out.push(b':');
         self.version.escape(
             value.as_bytes(),
@@ -190,7 +194,7 @@ impl<'a> Writer<'a> {
         self
     }
 
-    pub fn end(&mut self, body: &[u8]) {
+    pub fn finish_with_body(&mut self, body: &[u8]) {
         if !body.is_empty() {
             self.header("content-length", itoa::Buffer::new().format(body.len()));
         }

@@ -1,12 +1,12 @@
-//! Heart-beats in both directions. The server agrees to the intervals that the client asks for, down to a least one.
+//! Heart-beats in both directions. The server agrees to the intervals that the client asks for, down to a minimum.
 
 use mqtt::Now;
 
-/// The least interval in milliseconds. With a shorter one an idle client would keep the thread busy, and the usual delays of a network
-/// would end its connection.
+/// The minimum interval in milliseconds. With a shorter interval an idle client would keep the thread busy, and ordinary
+/// network delays would end its connection.
 const INTERVAL_MS_MIN: u64 = 100;
 
-/// The intervals of a connection in milliseconds, where 0 is none, and its last traffic.
+/// The heart-beat intervals of a connection in milliseconds (0 is off), and the times of its last input and output.
 #[derive(Clone, Copy)]
 pub(super) struct HeartBeats {
     incoming: u64,
@@ -16,7 +16,7 @@ pub(super) struct HeartBeats {
 }
 
 impl HeartBeats {
-    /// Reads the header of a CONNECT.
+    /// Parses the `heart-beat` header of a CONNECT.
     pub fn parse(header: &str, now: Now) -> Option<HeartBeats> {
         let (incoming, outgoing) = header.split_once(',')?;
         let interval = |text: &str| {
@@ -26,8 +26,8 @@ impl HeartBeats {
         Some(HeartBeats { incoming, outgoing, heard_at: now, sent_at: now })
     }
 
-    /// The header of CONNECTED.
-    pub fn answer(&self) -> String {
+    /// The value of the `heart-beat` header for the CONNECTED frame.
+    pub fn connected_header(&self) -> String {
         format!("{},{}", self.outgoing, self.incoming)
     }
 

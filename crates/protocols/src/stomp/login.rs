@@ -9,23 +9,24 @@ use super::frame::{Command, Frame, Version};
 use super::heart_beats::HeartBeats;
 use crate::session::{Login, SessionId, Sessions};
 
-/// The most messages that a persistent session has in flight. The gateway acknowledges none in its client's place.
+/// Maximum number of messages in flight for a persistent session. The gateway never acknowledges them on the client's
+/// behalf.
 pub(super) const PERSISTENT_INFLIGHT_MAX: u16 = 1_000;
 
-/// The facts of a CONNECT that its session needs.
-pub(super) struct Terms {
+/// The parameters from a CONNECT frame that the session needs.
+pub(super) struct ConnectParameters {
     pub beats: HeartBeats,
-    /// Empty if the node assigns it.
+    /// The client id; empty if the node assigns one.
     pub client_id: Box<str>,
     pub is_persistent: bool,
 }
 
-/// The world of a connection.
+/// The actions through which a STOMP connection reaches the broker.
 pub trait Effects: Sessions {
     /// Begins a login. `Event::Connected` or `Event::Ended` follows within a limited time.
     ///
     /// # Errors
-    /// A text is invalid, the listener is full, or too many logins wait.
+    /// A text is invalid, the listener is full, or too many logins are pending.
     fn open(&mut self, session: SessionId, login: &Login<'_>) -> Result<(), Reason>;
 }
 
@@ -36,20 +37,27 @@ pub(super) fn begin(
     settings: &Stomp,
     now: Now,
     fx: &mut dyn Effects,
-) -> Result<(Version, Terms), Fault> {
+) -> Result<(Version, ConnectParameters), Fault> {
     if !matches!(frame.command, Command::Connect | Command::Stomp) {
         return Err(Fault::Rule("The first frame must be CONNECT"));
     }
-    let [accepted, beats, name, passcode, client_id, clean] =
-        frame.values(["accept-version", "heart-beat", "login", "passcode", "client-id", "clean-session"]);
+    let [accepted, beats, name, passcode, client_id, clean] = frame.header_values([
+        "accept-version",
+        "heart-beat",
+        "login",
+        "passcode",
+        "client-id",
+        "clean-session",
+    ]);
     let version = accepted.map_or(Some(Version::V10), Version::negotiate).ok_or(Fault::Version)?;
     let beats = HeartBeats::parse(beats.unwrap_or("0,0"), now)
         .ok_or(Fault::Rule("heart-beat is not two numbers, such as 10000,10000"))?;
-    // The standard exempts only CONNECT from escapes, but some clients treat STOMP alike.
+    // The standard exempts only the CONNECT frame from escaping, but some clients do not escape the STOMP frame either.
     let escapes = if frame.command == Command::Stomp { version } else { Version::V10 };
     let [name, passcode, client_id] = [name, passcode, client_id]
         .map(|text| text.map(|text| escapes.unescape(text).unwrap_or(text.into())));
-    // Applications for other brokers send a `client-id` alone, and may use it for several connections.
+    // `client-id` is ignored without `clean-session`: applications for other brokers may use the same id for several
+    // connections.
     let (client_id, is_persistent) = match (client_id.as_deref().unwrap_or_default(), clean.map(str::trim)) {
         (_, None) => ("", false),
         (id, Some("true")) => (id, false),
@@ -77,12 +85,12 @@ pub(super) fn begin(
         version: version.name(),
         ..Login::default()
     };
-    fx.open(session, &login).map_err(refusal)?;
-    Ok((version, Terms { beats, client_id: client_id.into(), is_persistent }))
+    fx.open(session, &login).map_err(refusal_fault)?;
+    Ok((version, ConnectParameters { beats, client_id: client_id.into(), is_persistent }))
 }
 
-/// The answer to a refused login. It does not tell an unknown name from a wrong passcode.
-pub(super) fn refusal(reason: Reason) -> Fault {
+/// The error for a refused login. It does not reveal whether the name or the passcode was wrong.
+pub(super) fn refusal_fault(reason: Reason) -> Fault {
     match reason {
         Reason::BadUserNameOrPassword | Reason::NotAuthorized => Fault::Login,
         other => Fault::Refused(other),

@@ -9,13 +9,13 @@ use mqtt::session::packet_bytes_max;
 use mqtt::{Properties, Property, QoS, topic};
 
 use super::fault::Fault;
-use super::frame::{Frame, Version, Writer};
+use super::frame::{Frame, FrameWriter, Version};
 use crate::session::Request;
 
-/// Repetitions of so many header names are left out. Further ones pass, as STOMP allows, so the search stays linear.
+/// Repeats are removed only for this many header names, so that the search stays linear. STOMP allows the others to repeat.
 const NAMES_COMPARED: usize = 16;
 
-/// The message of a SEND.
+/// The MQTT message that a SEND frame publishes.
 pub(super) struct Message<'a> {
     pub topic: Cow<'a, str>,
     properties: Vec<u8>,
@@ -23,7 +23,7 @@ pub(super) struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Makes the checks of the broker beforehand, except the ACL.
+    /// Converts a SEND frame, and makes the broker's checks in advance, except for the ACL.
     pub fn new(
         topic: Cow<'a, str>,
         frame: &Frame<'a>,
@@ -35,7 +35,8 @@ impl<'a> Message<'a> {
         {
             return Err(Fault::Rule("The destination is not a valid topic"));
         }
-        let message = Message { topic, properties: properties(frame, version)?, payload: frame.body.into() };
+        let message =
+            Message { topic, properties: headers_to_properties(frame, version)?, payload: frame.body.into() };
         // The length of the topic and the packet id take two bytes each.
         let remaining = message.bytes() + 4 + varint_len(message.properties.len());
         if 1 + varint_len(remaining) + remaining > packet_bytes_max(zone) {
@@ -57,14 +58,14 @@ impl<'a> Message<'a> {
         }
     }
 
-    pub fn request(&self, packet_id: u16) -> Request<'_> {
+    pub fn publish_request(&self, packet_id: u16) -> Request<'_> {
         let (topic, payload, qos) = (&*self.topic, &*self.payload, QoS::AtLeastOnce);
         let properties = Properties::trusted(&self.properties);
         Request::Publish(Publish { dup: false, qos, retain: false, topic, packet_id, properties, payload })
     }
 }
 
-fn properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>, Fault> {
+fn headers_to_properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>, Fault> {
     let (mut list, mut names, mut has_type) = (Vec::new(), [""; NAMES_COMPARED], false);
     for (name, value) in frame.headers() {
         let is_type = name == "content-type" && !std::mem::replace(&mut has_type, true);
@@ -87,7 +88,7 @@ fn properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>, Fault> {
     Ok(list)
 }
 
-/// Returns whether a header belongs to the protocol. Some clients trim names or ignore their case, so this does too.
+/// Returns whether a header name is reserved by STOMP. Like some clients, the check trims the name and ignores its case.
 fn is_reserved(name: &str) -> bool {
     let name = name.trim_matches(|c: char| c <= ' ' || c.is_whitespace() || c == '\u{FEFF}');
     [
@@ -106,7 +107,7 @@ fn is_reserved(name: &str) -> bool {
 }
 
 /// Ends a MESSAGE frame with the parts that are the same for all subscribers.
-pub(super) fn write(publish: &Publish<'_>, frame: &mut Writer<'_>) {
+pub(super) fn finish_message_frame(publish: &Publish<'_>, frame: &mut FrameWriter<'_>) {
     frame.header("destination", publish.topic);
     let mut content_type = "text/plain";
     for property in publish.properties.iter() {
@@ -116,5 +117,5 @@ pub(super) fn write(publish: &Publish<'_>, frame: &mut Writer<'_>) {
             _ => {}
         }
     }
-    frame.header("content-type", content_type).end(publish.payload);
+    frame.header("content-type", content_type).finish_with_body(publish.payload);
 }

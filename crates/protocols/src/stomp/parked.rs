@@ -1,18 +1,18 @@
-//! The messages of a persistent session that come before the client has subscribed again (ADR 0070). A client discards a MESSAGE
-//! for a subscription that it does not know. The broker keeps those with QoS 1 in flight meanwhile.
+//! The messages of a persistent session that arrive before the client has subscribed again (ADR 0070). A client would
+//! discard a MESSAGE for a subscription that it does not know. The broker keeps the QoS 1 messages in flight meanwhile.
 
 use std::collections::VecDeque;
 
 use mqtt::packet::Publish;
 use mqtt::{Now, Properties, QoS};
 
-/// Bytes from which on the connection takes nothing more from the broker.
+/// At this number of parked bytes the connection takes no more events from the broker.
 const BYTES_MAX: usize = 16 << 20;
-/// Milliseconds for which parked messages may hold up all others.
+/// Milliseconds for which messages that wait for a SUBSCRIBE may block all others, before the connection ends.
 const STALL_MS: u64 = 30_000;
 
 #[derive(Default)]
-pub(super) struct Parked {
+pub(super) struct ParkedMessages {
     messages: VecDeque<ParkedMessage>,
     bytes: usize,
     in_flight: usize,
@@ -20,7 +20,7 @@ pub(super) struct Parked {
 }
 
 pub(super) struct ParkedMessage {
-    /// Its subscription identifier.
+    /// The MQTT subscription identifier of the message.
     identifier: u32,
     head: Publish<'static>,
     topic: Box<str>,
@@ -29,7 +29,7 @@ pub(super) struct ParkedMessage {
 }
 
 impl ParkedMessage {
-    pub fn view(&self) -> Publish<'_> {
+    pub fn as_publish(&self) -> Publish<'_> {
         let properties = Properties::trusted(&self.properties);
         Publish { topic: &self.topic, properties, payload: &self.payload, ..self.head }
     }
@@ -39,8 +39,8 @@ impl ParkedMessage {
     }
 }
 
-impl Parked {
-    /// `window`: the messages that the broker has in flight at most.
+impl ParkedMessages {
+    /// Parks a message. `window` is the size of the broker's inflight window.
     pub fn add(&mut self, identifier: u32, publish: &Publish<'_>, window: usize, now: Now) {
         let Publish { dup, qos, retain, topic, packet_id, properties, payload } = *publish;
         let head =
@@ -58,7 +58,7 @@ impl Parked {
         self.messages.push_back(message);
     }
 
-    /// Takes the messages with these subscription identifiers, in their order.
+    /// Removes and returns the messages whose subscription identifiers `is_wanted` selects, in their order.
     pub fn take(&mut self, is_wanted: impl Fn(u32) -> bool) -> Vec<ParkedMessage> {
         let (old, mut taken) = (std::mem::take(self), Vec::new());
         for message in old.messages {
@@ -72,8 +72,9 @@ impl Parked {
         self.bytes >= BYTES_MAX
     }
 
-    /// The time at which the connection has to end, and the topic of the oldest message.
-    pub fn stall(&self) -> Option<(Now, &str)> {
+    /// If the parked messages block all others: the time at which the connection must end, and the topic of the oldest
+    /// message.
+    pub fn stall_deadline(&self) -> Option<(Now, &str)> {
         Some((self.give_up_at?, &self.messages.front()?.topic))
     }
 

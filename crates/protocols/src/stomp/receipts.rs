@@ -1,70 +1,70 @@
-//! The frames that wait for the broker's verdict. RECEIPT and ERROR leave in the order of these frames.
+//! The frames that wait for the broker's answer. RECEIPT and ERROR are sent in the order of these frames.
 
 use std::collections::VecDeque;
 
 use super::fault::Fault;
 
-/// Entries from which on the client is not read.
+/// At this number of entries the gateway stops reading from the client.
 const ENTRIES_MAX: usize = 4096;
-/// Packet ids go round from 1 to this, so an id tells the place of its entry.
+/// Packet ids cycle from 1 to this number, so an id gives the position of its entry in the queue.
 const IDS: usize = 1 << 15;
 
 /// The `receipt` header of a frame.
 pub(super) type Receipt = Option<Box<str>>;
-pub(super) type Verdict = Result<(), Box<Fault>>;
+pub(super) type FrameOutcome = Result<(), Box<Fault>>;
 
 #[derive(Default)]
-pub(super) struct Receipts {
-    entries: VecDeque<Entry>,
-    /// The packet id of the first entry, less 1.
+pub(super) struct ReceiptQueue {
+    entries: VecDeque<PendingFrame>,
+    /// The packet id of the first entry, minus 1.
     first: usize,
-    /// Memory of the entries with a receipt.
+    /// The bytes used by the entries that have a `receipt` header.
     bytes: usize,
 }
 
-struct Entry {
+struct PendingFrame {
     receipt: Receipt,
-    verdict: Option<Verdict>,
+    verdict: Option<FrameOutcome>,
 }
 
-impl Entry {
+impl PendingFrame {
     fn bytes(&self) -> usize {
-        self.receipt.as_ref().map_or(0, |receipt| size_of::<Entry>() + receipt.len())
+        self.receipt.as_ref().map_or(0, |receipt| size_of::<PendingFrame>() + receipt.len())
     }
 }
 
-impl Receipts {
-    /// Adds a frame that the broker decides about. Returns the packet id for the request.
-    pub fn ask(&mut self, receipt: Receipt) -> u16 {
+impl ReceiptQueue {
+    /// Adds a frame that waits for the broker's answer. Returns the packet id for the request.
+    pub fn push_pending(&mut self, receipt: Receipt) -> u16 {
         let packet_id = (self.first + self.entries.len()) % IDS + 1;
-        self.push(Entry { receipt, verdict: None });
+        self.push(PendingFrame { receipt, verdict: None });
         packet_id as u16
     }
 
     /// Adds a frame that needs nothing from the broker.
-    pub fn confirm(&mut self, receipt: Receipt) {
+    pub fn push_confirmed(&mut self, receipt: Receipt) {
         if receipt.is_some() {
-            self.push(Entry { receipt, verdict: Some(Ok(())) });
+            self.push(PendingFrame { receipt, verdict: Some(Ok(())) });
         }
     }
 
-    pub fn refuse(&mut self, receipt: Receipt, fault: Fault) {
-        self.push(Entry { receipt, verdict: Some(Err(fault.into())) });
+    pub fn push_refused(&mut self, receipt: Receipt, fault: Fault) {
+        self.push(PendingFrame { receipt, verdict: Some(Err(fault.into())) });
     }
 
-    fn push(&mut self, entry: Entry) {
+    fn push(&mut self, entry: PendingFrame) {
         self.bytes += entry.bytes();
         self.entries.push_back(entry);
     }
 
-    pub fn decide(&mut self, packet_id: u16, verdict: Verdict) {
+    pub fn set_outcome(&mut self, packet_id: u16, verdict: FrameOutcome) {
         if let Some(entry) = self.entries.get_mut((usize::from(packet_id) + IDS - 1 - self.first) % IDS) {
             entry.verdict.get_or_insert(verdict);
         }
     }
 
-    /// Removes the first frame, if it has its verdict.
-    pub fn pop(&mut self) -> Option<(Receipt, Verdict)> {
+    /// Removes the first frame, if its outcome is known.
+    pub fn pop(&mut self) -> Option<(Receipt, FrameOutcome)> {
         let verdict = self.entries.front_mut()?.verdict.take()?;
         let entry = self.entries.pop_front()?;
         (self.first, self.bytes) = ((self.first + 1) % IDS, self.bytes - entry.bytes());
@@ -75,12 +75,12 @@ impl Receipts {
     }
 
     /// The receipt of the first frame.
-    pub fn first(&self) -> Option<&str> {
+    pub fn first_receipt(&self) -> Option<&str> {
         self.entries.front()?.receipt.as_deref()
     }
 
-    /// Returns whether the first frame has its verdict.
-    pub fn has_verdict(&self) -> bool {
+    /// Returns whether the outcome of the first frame is known.
+    pub fn has_first_outcome(&self) -> bool {
         self.entries.front().is_some_and(|entry| entry.verdict.is_some())
     }
 
@@ -93,7 +93,7 @@ impl Receipts {
     }
 
     /// Returns whether the client waits for a RECEIPT.
-    pub fn is_awaited(&self) -> bool {
+    pub fn is_receipt_awaited(&self) -> bool {
         self.bytes > 0
     }
 

@@ -9,66 +9,67 @@ use mqtt::{Now, Property, QoS, Reason, topic};
 use super::fault::Fault;
 use super::frame::{Command, Frame, Version};
 use super::heart_beats::HeartBeats;
-use super::login::{PERSISTENT_INFLIGHT_MAX, Terms};
+use super::login::{ConnectParameters, PERSISTENT_INFLIGHT_MAX};
 use super::message::{self, Message};
 use super::output::Output;
-use super::parked::Parked;
-use super::receipts::{Receipt, Receipts};
-use super::subscriptions::{AckMode, Added, Subscription, Subscriptions};
-use super::transactions::{Action, Transaction, Transactions};
-use super::unacknowledged::{Answer, Unacknowledged};
-use crate::session::{Access, End, Event, Loss, Request, SessionId, Sessions};
+use super::parked::ParkedMessages;
+use super::receipts::{Receipt, ReceiptQueue};
+use super::subscriptions::{AckMode, AddedSubscription, Subscription, Subscriptions};
+use super::transactions::{Transaction, TransactionAction, Transactions};
+use super::unacknowledged::{AckOrNack, UnacknowledgedFrames};
+use crate::session::{Access, EndReason, Event, LossReason, Request, SessionId, Sessions};
 
-/// Output, beside one message of the largest size, above which messages are dropped. Back-pressure acts long before, unless many
-/// ids multiply each message.
+/// Messages are dropped when the output exceeds this many bytes plus one message of the largest size. Back-pressure acts
+/// long before that, unless many subscription ids multiply each message.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
-/// Milliseconds for which a session that ends waits for the broker's last verdicts.
+/// Milliseconds for which a closing session waits for the broker's last answers.
 const ENDING_MS: u64 = 60_000;
 
 pub(super) struct Session {
     id: SessionId,
     pub client_id: Box<str>,
     pub beats: HeartBeats,
-    receipts: Receipts,
+    receipts: ReceiptQueue,
     subscriptions: Subscriptions,
-    pub unacknowledged: Unacknowledged,
-    pub parked: Parked,
-    /// Some parked messages may have a subscription now.
+    pub unacknowledged: UnacknowledgedFrames,
+    pub parked: ParkedMessages,
+    /// True after a SUBSCRIBE or UNSUBSCRIBE, which may release some of the parked messages.
     has_new_destination: bool,
     transactions: Transactions,
-    /// The rest of the current frame. The next frame waits for it.
-    steps: VecDeque<Step>,
+    /// The remaining steps of the current frame. The next frame waits until they are done.
+    steps: VecDeque<FrameStep>,
     step_bytes: usize,
     last_message_id: u64,
-    /// No more frames are read. The session ends when the earlier ones are answered, or at this time.
-    ending: Option<(End, Now)>,
+    /// Set when the session is closing: no more frames are read, and it ends when the earlier ones are answered, or at this
+    /// time.
+    ending: Option<(EndReason, Now)>,
 }
 
-enum Step {
+enum FrameStep {
     /// Waits until the broker has accepted all earlier requests.
     Barrier,
     Authorize(Box<str>),
     Publish(Message<'static>, Receipt),
-    Subscribe(Box<str>, Added, Receipt),
-    Answer(Answer),
+    Subscribe(Box<str>, AddedSubscription, Receipt),
+    Answer(AckOrNack),
     Confirm(Receipt),
 }
 
 impl Session {
-    pub fn new(id: SessionId, assigned_id: Option<&str>, terms: &Terms) -> Session {
+    pub fn new(id: SessionId, assigned_id: Option<&str>, terms: &ConnectParameters) -> Session {
         let (subscriptions, unacknowledged) = if terms.is_persistent {
-            (Subscriptions::persistent(), Unacknowledged::persistent(id))
+            (Subscriptions::persistent(), UnacknowledgedFrames::persistent(id))
         } else {
-            (Subscriptions::default(), Unacknowledged::new(id))
+            (Subscriptions::default(), UnacknowledgedFrames::new(id))
         };
         Session {
             id,
             client_id: assigned_id.unwrap_or(&terms.client_id).into(),
             beats: terms.beats,
-            receipts: Receipts::default(),
+            receipts: ReceiptQueue::default(),
             subscriptions,
             unacknowledged,
-            parked: Parked::default(),
+            parked: ParkedMessages::default(),
             has_new_destination: false,
             transactions: Transactions::default(),
             steps: VecDeque::new(),
@@ -78,14 +79,14 @@ impl Session {
         }
     }
 
-    /// Goes on with the current frame. Returns whether the next one may follow.
-    pub fn proceed(&mut self, fx: &mut dyn Sessions) -> bool {
+    /// Runs the remaining steps of the current frame. Returns whether the next frame may be read.
+    pub fn run_pending_steps(&mut self, fx: &mut dyn Sessions) -> bool {
         while self.ending.is_none() && !self.receipts.is_full() && fx.has_capacity(self.id) {
-            if matches!(self.steps.front(), Some(Step::Barrier)) && !self.receipts.is_empty() {
+            if matches!(self.steps.front(), Some(FrameStep::Barrier)) && !self.receipts.is_empty() {
                 break;
             }
             let Some(step) = self.steps.pop_front() else { return true };
-            self.run(step, fx);
+            self.run_step(step, fx);
             if self.steps.is_empty() {
                 (self.steps, self.step_bytes) = (VecDeque::new(), 0);
             }
@@ -93,29 +94,29 @@ impl Session {
         false
     }
 
-    fn run(&mut self, step: Step, fx: &mut dyn Sessions) {
+    fn run_step(&mut self, step: FrameStep, fx: &mut dyn Sessions) {
         match step {
-            Step::Barrier => {}
-            Step::Authorize(topic) => {
-                let packet_id = self.receipts.ask(None);
+            FrameStep::Barrier => {}
+            FrameStep::Authorize(topic) => {
+                let packet_id = self.receipts.push_pending(None);
                 fx.request(self.id, Request::Authorize { packet_id, topic: &topic, access: Access::Publish });
             }
-            Step::Publish(message, receipt) => {
-                fx.request(self.id, message.request(self.receipts.ask(receipt)))
+            FrameStep::Publish(message, receipt) => {
+                fx.request(self.id, message.publish_request(self.receipts.push_pending(receipt)))
             }
-            Step::Subscribe(filter, Added { identifier, options, .. }, receipt) => {
-                let (packet_id, subscription_id) = (self.receipts.ask(receipt), Some(identifier));
+            FrameStep::Subscribe(filter, AddedSubscription { identifier, options, .. }, receipt) => {
+                let (packet_id, subscription_id) = (self.receipts.push_pending(receipt), Some(identifier));
                 fx.request(
                     self.id,
                     Request::Subscribe { packet_id, filter: &filter, options, subscription_id },
                 );
             }
-            Step::Answer(answer) => self.unacknowledged.answer(answer, fx),
-            Step::Confirm(receipt) => self.receipts.confirm(receipt),
+            FrameStep::Answer(answer) => self.unacknowledged.handle_ack_or_nack(answer, fx),
+            FrameStep::Confirm(receipt) => self.receipts.push_confirmed(receipt),
         }
     }
 
-    /// Handles a frame, after [`Session::proceed`] has allowed it.
+    /// Handles a frame, after [`Session::run_pending_steps`] has returned true.
     pub fn receive(
         &mut self,
         frame: &Frame<'_>,
@@ -124,112 +125,121 @@ impl Session {
         fx: &mut dyn Sessions,
     ) -> Result<(), Fault> {
         let [destination, receipt, transaction, id] =
-            frame.values(["destination", "receipt", "transaction", "id"]);
+            frame.header_values(["destination", "receipt", "transaction", "id"]);
         let receipt: Receipt = receipt.map(|text| version.unescape(text)).transpose()?.map(Into::into);
-        let destination = || version.required("destination", destination);
-        let name = || version.required("transaction", transaction);
+        let destination = || version.unescape_required("destination", destination);
+        let name = || version.unescape_required("transaction", transaction);
         self.has_new_destination |= matches!(frame.command, Command::Subscribe | Command::Unsubscribe);
         match frame.command {
             Command::Send if transaction.is_some() => {
                 let message = Message::new(destination()?, frame, version, fx.zone())?;
-                return self.transactions.add(&name()?, Action::Send(message.into_owned()), receipt);
+                return self.transactions.add(
+                    &name()?,
+                    TransactionAction::Send(message.into_owned()),
+                    receipt,
+                );
             }
             Command::Send => {
                 let topic = destination()?;
-                // EMQ X 4.4 delivers to `sms/+49`. MQTT cannot, and a RECEIPT would hide that loss.
+                // A name such as `sms/+49` gets an ERROR: EMQ X 4.4 delivers to it, MQTT cannot, and a RECEIPT would hide
+                // that loss.
                 if !(topic::has_wildcard(&topic) && topic.split('/').any(|level| matches!(level, "+" | "#")))
                 {
                     let message = Message::new(topic, frame, version, fx.zone())?;
-                    fx.request(self.id, message.request(self.receipts.ask(receipt)));
+                    fx.request(self.id, message.publish_request(self.receipts.push_pending(receipt)));
                     return Ok(());
                 }
-                // EMQ X 4.4 confirms it like any message without a subscriber.
+                // EMQ X 4.4 confirms a SEND to a wildcard filter like any message that has no subscriber.
                 tracing::debug!(clientid = &*self.client_id, ?topic, "a SEND to a wildcard reaches nobody");
             }
             Command::Subscribe => {
-                let (filter, [mode]) = (destination()?, frame.values(["ack"]));
+                let (filter, [mode]) = (destination()?, frame.header_values(["ack"]));
                 let id = id.map_or_else(destination, |id| version.unescape(id))?;
                 let added = self.subscriptions.add(&id, &filter, AckMode::parse(mode))?;
-                // The earlier ids of the destination get their retained messages first.
-                self.steps.extend((!added.is_first).then_some(Step::Barrier));
-                self.steps.push_back(Step::Subscribe(filter.into(), added, receipt));
+                // Wait until earlier subscriptions to the same destination have got their retained messages.
+                self.steps.extend((!added.is_first).then_some(FrameStep::Barrier));
+                self.steps.push_back(FrameStep::Subscribe(filter.into(), added, receipt));
                 return Ok(());
             }
             Command::Unsubscribe => {
                 let unused = match (id, destination()) {
                     (None, Ok(filter)) => self.subscriptions.remove_destination(&filter),
-                    _ => self.subscriptions.remove_id(&version.required("id", id)?),
+                    _ => self.subscriptions.remove_id(&version.unescape_required("id", id)?),
                 };
                 if let Some(filter) = &unused {
                     fx.request(
                         self.id,
-                        Request::Unsubscribe { packet_id: self.receipts.ask(receipt), filter },
+                        Request::Unsubscribe { packet_id: self.receipts.push_pending(receipt), filter },
                     );
                     return Ok(());
                 }
             }
             Command::Ack | Command::Nack => {
-                // No MESSAGE has the number 0.
+                // An unreadable id becomes 0, which matches no MESSAGE.
                 let number = id
-                    .or_else(|| frame.values(["message-id"])[0])
+                    .or_else(|| frame.header_values(["message-id"])[0])
                     .and_then(|id| id.trim().parse().ok())
                     .unwrap_or(0);
-                let answer =
-                    if frame.command == Command::Ack { Answer::Ack(number) } else { Answer::Nack(number) };
+                let answer = if frame.command == Command::Ack {
+                    AckOrNack::Ack(number)
+                } else {
+                    AckOrNack::Nack(number)
+                };
                 if transaction.is_some() {
-                    return self.transactions.add(&name()?, Action::Answer(answer), receipt);
+                    return self.transactions.add(&name()?, TransactionAction::Answer(answer), receipt);
                 }
-                self.unacknowledged.answer(answer, fx);
+                self.unacknowledged.handle_ack_or_nack(answer, fx);
             }
             Command::Begin => self.transactions.begin(&name()?)?,
             Command::Commit => {
                 return self.transactions.take(&name()?).map(|taken| self.commit(taken, receipt));
             }
             Command::Abort => drop(self.transactions.take(&name()?)?),
-            Command::Disconnect => self.end(End::Normal, now),
+            Command::Disconnect => self.end(EndReason::Normal, now),
             Command::Connect | Command::Stomp => return Err(Fault::Rule("The client is connected already")),
         }
-        self.receipts.confirm(receipt);
+        self.receipts.push_confirmed(receipt);
         Ok(())
     }
 
-    /// Nothing is published before the ACL has allowed all topics, and nothing is acknowledged before all is published.
+    /// Queues the steps of a COMMIT: first the ACL checks of all topics, then all publishes, and then the ACKs and NACKs.
     fn commit(&mut self, transaction: Transaction, receipt: Receipt) {
         let (mut frames, mut answers) = (Vec::new(), Vec::new());
         for (action, receipt) in transaction.actions {
             match action {
-                Action::Send(message) => {
-                    if !matches!(self.steps.back(), Some(Step::Authorize(last)) if **last == *message.topic) {
-                        self.steps.push_back(Step::Authorize((*message.topic).into()));
+                TransactionAction::Send(message) => {
+                    if !matches!(self.steps.back(), Some(FrameStep::Authorize(last)) if **last == *message.topic)
+                    {
+                        self.steps.push_back(FrameStep::Authorize((*message.topic).into()));
                     }
-                    frames.push(Step::Publish(message, receipt));
+                    frames.push(FrameStep::Publish(message, receipt));
                 }
-                Action::Answer(answer) => {
-                    frames.push(Step::Confirm(receipt));
-                    answers.push(Step::Answer(answer));
+                TransactionAction::Answer(answer) => {
+                    frames.push(FrameStep::Confirm(receipt));
+                    answers.push(FrameStep::Answer(answer));
                 }
             }
         }
         for phase in [frames, answers].into_iter().filter(|phase| !phase.is_empty()) {
-            self.steps.push_back(Step::Barrier);
+            self.steps.push_back(FrameStep::Barrier);
             self.steps.extend(phase);
         }
-        self.steps.push_back(Step::Confirm(receipt));
+        self.steps.push_back(FrameStep::Confirm(receipt));
         self.step_bytes = transaction.bytes;
     }
 
-    /// The receipt of the COMMIT in progress, for an ERROR that has none of its own.
+    /// The receipt of the COMMIT in progress, for an ERROR whose own frame has no receipt.
     fn commit_receipt(&self) -> Option<&str> {
-        if let Step::Confirm(receipt) = self.steps.back()? { receipt.as_deref() } else { None }
+        if let FrameStep::Confirm(receipt) = self.steps.back()? { receipt.as_deref() } else { None }
     }
 
-    /// Queues the ERROR for a bad frame behind the receipts of earlier ones.
+    /// Queues the ERROR for a bad frame behind the receipts of earlier frames.
     pub fn refuse(&mut self, receipt: Receipt, fault: Fault, now: Now) {
-        self.receipts.refuse(receipt, fault);
-        self.end(End::ProtocolError, now);
+        self.receipts.push_refused(receipt, fault);
+        self.end(EndReason::ProtocolError, now);
     }
 
-    pub fn end(&mut self, end: End, now: Now) {
+    pub fn end(&mut self, end: EndReason, now: Now) {
         self.ending.get_or_insert((end, now.plus(ENDING_MS)));
     }
 
@@ -251,16 +261,18 @@ impl Session {
             Event::Connected { .. } | Event::Pong | Event::Capacity | Event::Ended(_) => return,
         };
         if reason.is_error() {
-            self.receipts.decide(packet_id, Err(Fault::Refused(reason).into()));
-            self.end(End::ProtocolError, now);
+            self.receipts.set_outcome(packet_id, Err(Fault::Refused(reason).into()));
+            self.end(EndReason::ProtocolError, now);
         } else {
-            self.receipts.decide(packet_id, Ok(()));
+            self.receipts.set_outcome(packet_id, Ok(()));
         }
     }
 
     fn deliver_or_park(&mut self, publish: &Publish<'_>, out: &mut Output, now: Now, fx: &mut dyn Sessions) {
         self.deliver_parked(out, fx);
-        match identifier(publish).filter(|identifier| self.subscriptions.is_inherited(*identifier)) {
+        match subscription_identifier(publish)
+            .filter(|identifier| self.subscriptions.is_inherited(*identifier))
+        {
             Some(identifier) => {
                 let window = fx.zone().max_inflight.unwrap_or(u16::MAX).min(PERSISTENT_INFLIGHT_MAX);
                 self.parked.add(identifier, publish, window.into(), now);
@@ -272,98 +284,98 @@ impl Session {
     fn deliver_parked(&mut self, out: &mut Output, fx: &mut dyn Sessions) {
         if std::mem::take(&mut self.has_new_destination) {
             for message in self.parked.take(|identifier| !self.subscriptions.is_inherited(identifier)) {
-                self.deliver(&message.view(), out, fx);
+                self.deliver(&message.as_publish(), out, fx);
             }
         }
     }
 
-    /// Reports the parked messages with QoS 0, which end with the connection.
+    /// Reports the parked QoS 0 messages as dropped, because they are lost with the connection.
     pub fn drop_parked(&mut self, fx: &mut dyn Sessions) {
         for message in self.parked.take(|_| true) {
-            if let Publish { qos: qos @ QoS::AtMostOnce, topic, .. } = message.view() {
-                fx.request(self.id, Request::Dropped { topic, qos, loss: Loss::Expired });
+            if let Publish { qos: qos @ QoS::AtMostOnce, topic, .. } = message.as_publish() {
+                fx.request(self.id, Request::Dropped { topic, qos, loss: LossReason::Expired });
             }
         }
     }
 
     fn deliver(&mut self, publish: &Publish<'_>, out: &mut Output, fx: &mut dyn Sessions) {
         let dropped = |loss| Request::Dropped { topic: publish.topic, qos: publish.qos, loss };
-        let identifier = identifier(publish);
+        let identifier = subscription_identifier(publish);
         let stays = publish.qos > QoS::AtMostOnce
-            && identifier.is_some_and(|it| self.subscriptions.keeps_unwanted(it));
+            && identifier.is_some_and(|it| self.subscriptions.keeps_undelivered(it));
         let receivers = match identifier {
             Some(identifier) => self.subscriptions.receivers(identifier, publish),
-            // The node has subscribed for the client.
+            // A message without an identifier comes from a subscription that the node has made for the client.
             None => &[Subscription { id: publish.topic.into(), mode: AckMode::Auto, identifier: 0 }],
         };
         if receivers.is_empty() && !stays {
-            fx.request(self.id, dropped(Loss::Expired));
+            fx.request(self.id, dropped(LossReason::Expired));
         } else if receivers.is_empty() {
             self.last_message_id += 1;
             self.unacknowledged.add(self.last_message_id, None, publish);
         }
         for subscription in receivers {
             if out.bytes() > OUTPUT_BYTES_MAX + packet_bytes_max(fx.zone()) {
-                fx.request(self.id, dropped(Loss::QueueFull));
+                fx.request(self.id, dropped(LossReason::QueueFull));
                 break;
             }
             self.last_message_id += 1;
-            let (mut frame, mut digits) = (out.message(), itoa::Buffer::new());
+            let (mut frame, mut digits) = (out.begin_message(), itoa::Buffer::new());
             let number = digits.format(self.last_message_id);
             frame.header("subscription", &subscription.id).header("message-id", number);
             if subscription.mode != AckMode::Auto {
                 frame.header("ack", number);
                 self.unacknowledged.add(self.last_message_id, Some(subscription), publish);
             }
-            message::write(publish, &mut frame);
+            message::finish_message_frame(publish, &mut frame);
         }
-        self.unacknowledged.finish(publish, fx);
+        self.unacknowledged.ack_unless_tracked(publish, fx);
     }
 
-    /// Writes the receipts that are due, and then the messages. Returns the end of the session if that has come.
-    pub fn answer(&mut self, out: &mut Output) -> Option<End> {
+    /// Writes the receipts that are due, and then the messages. Returns the reason if the session must end now.
+    pub fn write_receipts(&mut self, out: &mut Output) -> Option<EndReason> {
         let mut has_confirmed = false;
         while (self.ending.is_some() || !out.is_congested())
             && let Some((receipt, verdict)) = self.receipts.pop()
         {
             if let Err(fault) = verdict {
-                out.error(&fault, receipt.as_deref().or(self.commit_receipt()));
-                return Some(End::ProtocolError);
+                out.write_error(&fault, receipt.as_deref().or(self.commit_receipt()));
+                return Some(EndReason::ProtocolError);
             }
-            if matches!(self.ending, Some((End::Normal, _))) && self.receipts.is_empty() {
+            if matches!(self.ending, Some((EndReason::Normal, _))) && self.receipts.is_empty() {
                 // The receipt of DISCONNECT is the last frame.
                 out.release_messages();
             }
             if let Some(receipt) = receipt {
-                out.frame("RECEIPT").header("receipt-id", &receipt).end(&[]);
+                out.begin_frame("RECEIPT").header("receipt-id", &receipt).finish_with_body(&[]);
                 has_confirmed = true;
             }
         }
         // As in EMQ X 4.4, a client gets the RECEIPT of a SEND before its own copy of the message.
-        if has_confirmed || !self.receipts.is_awaited() {
+        if has_confirmed || !self.receipts.is_receipt_awaited() {
             out.release_messages();
         }
         self.ending.filter(|_| self.receipts.is_empty()).map(|(end, _)| end)
     }
 
     /// Writes the last frames of a session that the broker has ended.
-    pub fn ended(&mut self, reason: Reason, out: &mut Output, now: Now) {
-        self.ending = Some((End::Lost, now));
-        // EMQ X 4.4 tells a client nothing about a kick or a stop.
+    pub fn handle_broker_end(&mut self, reason: Reason, out: &mut Output, now: Now) {
+        self.ending = Some((EndReason::Lost, now));
+        // EMQ X 4.4 sends no ERROR when a client is kicked or the node stops.
         let is_silent = matches!(reason, Reason::AdministrativeAction | Reason::ServerShuttingDown);
-        if self.answer(out) != Some(End::ProtocolError) && !is_silent {
-            out.error(&Fault::Refused(reason), self.receipts.first().or(self.commit_receipt()));
+        if self.write_receipts(out) != Some(EndReason::ProtocolError) && !is_silent {
+            out.write_error(&Fault::Refused(reason), self.receipts.first_receipt().or(self.commit_receipt()));
         }
     }
 
-    /// Handles the timers. Returns the end of the session if that has come.
-    pub fn expire(&mut self, out: &mut Output, now: Now, fx: &mut dyn Sessions) -> Option<End> {
+    /// Handles the timers. Returns the reason if the session must end now.
+    pub fn expire(&mut self, out: &mut Output, now: Now, fx: &mut dyn Sessions) -> Option<EndReason> {
         self.deliver_parked(out, fx);
-        if let Some((_, topic)) = self.parked.stall().filter(|(at, _)| now >= *at) {
-            out.error(&Fault::NotSubscribed(topic.into()), None);
-            return Some(End::ProtocolError);
+        if let Some((_, topic)) = self.parked.stall_deadline().filter(|(at, _)| now >= *at) {
+            out.write_error(&Fault::NotSubscribed(topic.into()), None);
+            return Some(EndReason::ProtocolError);
         }
-        self.unacknowledged.waive(now, fx);
+        self.unacknowledged.auto_ack_oldest(now, fx);
         if self.beats.send_at().is_some_and(|at| now >= at) {
             out.heart_beat();
             self.beats.sent_at = now;
@@ -371,23 +383,23 @@ impl Session {
         self.deadline().filter(|(_, at)| now >= *at).map(|(end, _)| end)
     }
 
-    fn deadline(&self) -> Option<(End, Now)> {
-        self.ending.or(self.beats.give_up_at().map(|at| (End::TimedOut, at)))
+    fn deadline(&self) -> Option<(EndReason, Now)> {
+        self.ending.or(self.beats.give_up_at().map(|at| (EndReason::TimedOut, at)))
     }
 
     pub fn wake_at(&self) -> Option<Now> {
-        let stall_at = self.parked.stall().map(|(at, _)| at);
+        let stall_at = self.parked.stall_deadline().map(|(at, _)| at);
         [self.deadline().map(|(_, at)| at), self.beats.send_at(), self.unacknowledged.wake_at(), stall_at]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Returns whether [`Session::answer`] would get further.
-    pub fn can_answer(&self, out: &Output) -> bool {
+    /// Returns whether [`Session::write_receipts`] would make progress.
+    pub fn can_write_receipts(&self, out: &Output) -> bool {
         match self.ending {
-            Some(_) => self.receipts.has_verdict() || self.receipts.is_empty(),
-            None => self.receipts.has_verdict() && !out.is_congested(),
+            Some(_) => self.receipts.has_first_outcome() || self.receipts.is_empty(),
+            None => self.receipts.has_first_outcome() && !out.is_congested(),
         }
     }
 
@@ -400,6 +412,6 @@ impl Session {
     }
 }
 
-fn identifier(publish: &Publish<'_>) -> Option<u32> {
+fn subscription_identifier(publish: &Publish<'_>) -> Option<u32> {
     publish.properties.find(|p| if let Property::SubscriptionId(id) = p { Some(id) } else { None })
 }

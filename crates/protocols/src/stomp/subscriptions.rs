@@ -1,8 +1,9 @@
 //! The subscriptions of a connection. The broker has one for each destination, which all STOMP ids of that destination share.
 //!
-//! The subscription identifier of MQTT leads back from a message, whatever has rewritten or mounted its topic. Its upper bits number
-//! the destination. Its lowest byte names the id that has subscribed last, which alone is owed the retained messages.
-//! In a persistent session the number is a hash of the destination, so it is the same for each connection.
+//! The MQTT subscription identifier leads from a message back to its destination, even if the topic was rewritten or
+//! mounted. Its upper bits are the destination's number. Its lowest byte names the id that has subscribed last, which alone
+//! gets the retained messages. In a persistent session the number is a hash of the destination, so it is the same for each
+//! connection.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,13 @@ use siphasher::sip::SipHasher13;
 
 use super::fault::Fault;
 
-/// Each id multiplies the output for a message.
+/// Maximum number of subscription ids for one destination. Each id gets its own copy of every message.
 const IDS_PER_DESTINATION_MAX: usize = 32;
 const BYTES_MAX: usize = 8 << 20;
-/// Memory of a subscription beside its texts.
+/// The memory overhead of a subscription in addition to its texts.
 const ENTRY_BYTES: usize = 256;
 const LEFT_BYTES: usize = 16;
-/// A subscription identifier has 28 bits.
+/// The largest destination number. A subscription identifier has 28 bits, of which 8 name the STOMP id.
 const NUMBER_MAX: u32 = (1 << 20) - 1;
 
 /// The `ack` header of a SUBSCRIBE.
@@ -46,11 +47,11 @@ pub(super) struct Subscription {
     pub identifier: u32,
 }
 
-/// The SUBSCRIBE that a subscription needs.
-pub(super) struct Added {
+/// The parameters of the MQTT SUBSCRIBE for a STOMP subscription that was just added.
+pub(super) struct AddedSubscription {
     pub identifier: u32,
     pub options: SubscriptionOptions,
-    /// The destination has no other id.
+    /// True if this is the first subscription id of its destination.
     pub is_first: bool,
 }
 
@@ -59,11 +60,11 @@ pub(super) struct Subscriptions {
     destinations: BTreeMap<u32, Destination>,
     by_filter: BTreeMap<Box<str>, u32>,
     by_id: BTreeMap<Box<str>, u32>,
-    /// Numbers go round, so a late message of a removed destination finds no other.
+    /// Destination numbers are not reused until they wrap, so a late message for a removed destination reaches no other one.
     last_number: u32,
     bytes: usize,
     is_persistent: bool,
-    /// The destinations that a persistent session has left on this connection, and whether each is shared.
+    /// The destinations that a persistent session has unsubscribed on this connection, and whether each is shared.
     left: BTreeMap<u32, bool>,
 }
 
@@ -87,37 +88,38 @@ impl Subscriptions {
         Subscriptions { is_persistent: true, ..Subscriptions::default() }
     }
 
-    /// Returns whether a message is for a destination of an earlier connection, which this one has not named yet.
+    /// Returns whether a message is for a destination of an earlier connection that this connection has not (un)subscribed
+    /// yet.
     pub fn is_inherited(&self, identifier: u32) -> bool {
         let number = identifier >> 8;
         self.is_persistent && !self.destinations.contains_key(&number) && !self.left.contains_key(&number)
     }
 
     /// Returns whether a message without a receiver stays in flight, so that its shared group gets it back.
-    pub fn keeps_unwanted(&self, identifier: u32) -> bool {
+    pub fn keeps_undelivered(&self, identifier: u32) -> bool {
         !self.is_persistent || self.left.get(&(identifier >> 8)) == Some(&true)
     }
 
-    /// Adds a subscription. A repeated one goes to the broker too, which may have removed it without notice.
-    pub fn add(&mut self, id: &str, filter: &str, mode: AckMode) -> Result<Added, Fault> {
+    /// Adds a subscription. A repeated subscription goes to the broker too, which may have removed it without notice.
+    pub fn add(&mut self, id: &str, filter: &str, mode: AckMode) -> Result<AddedSubscription, Fault> {
         let parsed = ParsedFilter::parse(filter, None)
             .ok_or(Fault::Rule("The destination is not a valid topic filter"))?;
-        let known = self.by_filter.get(key(filter)).copied();
+        let known = self.by_filter.get(filter_key(filter)).copied();
         if let Some(destination) = known.and_then(|number| self.destinations.get(&number))
             && let Some(same) = destination.subscriptions.iter().find(|one| *one.id == *id)
         {
             let options = destination.options(RetainHandling::IfNew);
-            return Ok(Added { identifier: same.identifier, options, is_first: false });
+            return Ok(AddedSubscription { identifier: same.identifier, options, is_first: false });
         }
         match self.by_id.get(id) {
             Some(_) => return Err(Fault::IdInUse(id.into())),
             None if self.bytes >= BYTES_MAX => return Err(Fault::Rule("The subscriptions exceed 8 MB")),
             None => {}
         }
-        let number = known.unwrap_or_else(|| self.free_number(filter));
+        let number = known.unwrap_or_else(|| self.next_free_number(filter));
         self.left.remove(&number);
         let destination = self.destinations.entry(number).or_insert_with(|| {
-            self.by_filter.insert(key(filter).into(), number);
+            self.by_filter.insert(filter_key(filter).into(), number);
             let is_shared = matches!(parsed, ParsedFilter::Shared { .. });
             Destination { filter: filter.into(), is_shared, subscriptions: Vec::new(), last_tag: 0 }
         });
@@ -131,18 +133,18 @@ impl Subscriptions {
         let identifier = number << 8 | u32::from(*last_tag);
         subscriptions.push(Subscription { id: id.into(), mode, identifier });
         self.by_id.insert(id.into(), number);
-        self.bytes += bytes(id, filter);
-        Ok(Added {
+        self.bytes += subscription_bytes(id, filter);
+        Ok(AddedSubscription {
             identifier,
             options: destination.options(RetainHandling::Always),
             is_first: known.is_none(),
         })
     }
 
-    fn free_number(&mut self, filter: &str) -> u32 {
+    fn next_free_number(&mut self, filter: &str) -> u32 {
         if self.is_persistent {
             // Stored sessions have these numbers, so the hash must never change.
-            self.last_number = SipHasher13::new().hash(key(filter).as_bytes()) as u32 & NUMBER_MAX;
+            self.last_number = SipHasher13::new().hash(filter_key(filter).as_bytes()) as u32 & NUMBER_MAX;
         }
         loop {
             self.last_number = self.last_number % NUMBER_MAX + 1;
@@ -152,19 +154,19 @@ impl Subscriptions {
         }
     }
 
-    /// Removes a subscription. Returns its filter if no other needs that.
+    /// Removes a subscription. Returns its filter if no other subscription uses that filter.
     pub fn remove_id(&mut self, id: &str) -> Option<Box<str>> {
         self.remove(*self.by_id.get(id)?, |subscription| *subscription.id == *id)
     }
 
     /// Removes all subscriptions of a destination, and returns its filter.
     pub fn remove_destination(&mut self, filter: &str) -> Option<Box<str>> {
-        if let Some(number) = self.by_filter.get(key(filter)) {
+        if let Some(number) = self.by_filter.get(filter_key(filter)) {
             return self.remove(*number, |_| true);
         }
-        // An earlier connection may have subscribed it.
+        // An earlier connection of the persistent session may have subscribed to the destination.
         let parsed = ParsedFilter::parse(filter, None).filter(|_| self.is_persistent)?;
-        let number = self.free_number(filter);
+        let number = self.next_free_number(filter);
         self.left.insert(number, matches!(parsed, ParsedFilter::Shared { .. }));
         Some(filter.into())
     }
@@ -173,12 +175,12 @@ impl Subscriptions {
         let Destination { filter, subscriptions, is_shared, .. } = self.destinations.get_mut(&number)?;
         for Subscription { id, .. } in subscriptions.extract_if(.., is_meant) {
             self.by_id.remove(&id);
-            self.bytes -= bytes(&id, filter);
+            self.bytes -= subscription_bytes(&id, filter);
         }
         if !subscriptions.is_empty() {
             return None;
         }
-        self.by_filter.remove(key(filter));
+        self.by_filter.remove(filter_key(filter));
         self.left.extend(self.is_persistent.then_some((number, *is_shared)));
         self.destinations.remove(&number).map(|destination| destination.filter)
     }
@@ -205,11 +207,11 @@ impl Subscriptions {
     }
 }
 
-/// The broker has one subscription for a filter and its exclusive form.
-fn key(filter: &str) -> &str {
+/// Strips the prefix of an exclusive filter, because the broker has one subscription for a filter and its exclusive form.
+fn filter_key(filter: &str) -> &str {
     if let Some(ParsedFilter::Exclusive(plain)) = ParsedFilter::parse(filter, None) { plain } else { filter }
 }
 
-fn bytes(id: &str, filter: &str) -> usize {
-    ENTRY_BYTES + 2 * (id.len() + key(filter).len())
+fn subscription_bytes(id: &str, filter: &str) -> usize {
+    ENTRY_BYTES + 2 * (id.len() + filter_key(filter).len())
 }

@@ -8,7 +8,7 @@ use mqtt::{Now, Properties, Property, QoS, Reason};
 
 use super::Connection;
 use crate::recorder::{Call, Recorder};
-use crate::session::{End, Event, Loss, SessionId};
+use crate::session::{EndReason, Event, LossReason, SessionId};
 
 const CONNECTED: Event<'_> =
     Event::Connected { session_present: false, assigned_id: Some("c"), mountpoint: "" };
@@ -63,7 +63,7 @@ impl Client {
     fn read(&mut self) -> String {
         let text = String::from_utf8(self.machine.output().into()).unwrap();
         if !text.is_empty() {
-            self.machine.written(text.len(), self.now);
+            self.machine.consume_output(text.len(), self.now);
         }
         text.replace('\n', "|").replace('\0', "@")
     }
@@ -205,7 +205,7 @@ fn a_bad_frame_gets_its_cause_and_a_limit_acts_before_the_end_of_the_frame() {
     ] {
         let mut client = Client::connected("1.2");
         client.fx.zone.max_packet_size = Some(100);
-        assert_eq!(client.send(frame), [Call::Close(End::ProtocolError)], "{frame}");
+        assert_eq!(client.send(frame), [Call::Close(EndReason::ProtocolError)], "{frame}");
         client.assert_error(part);
     }
 }
@@ -260,7 +260,7 @@ fn frames_wait_for_the_login_and_for_capacity_also_after_the_client_has_left() {
     );
     client.fx.is_full = false;
     assert_eq!(client.event(Event::Capacity), [published(1, "t", "whole", &[])]);
-    assert_eq!(client.verdict(1, Reason::Success), [Call::Close(End::Lost)]);
+    assert_eq!(client.verdict(1, Reason::Success), [Call::Close(EndReason::Lost)]);
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn receipts_follow_the_broker_in_the_order_of_the_frames() {
     assert_eq!(client.read(), "");
     client.verdict(1, Reason::Success);
     assert_eq!(client.read(), "RECEIPT|receipt-id:a||@RECEIPT|receipt-id:b||@RECEIPT|receipt-id:c||@");
-    assert_eq!(client.verdict(4, Reason::Success), [Call::Close(End::Normal)]);
+    assert_eq!(client.verdict(4, Reason::Success), [Call::Close(EndReason::Normal)]);
     assert_eq!(client.read(), "RECEIPT|receipt-id:d||@");
 }
 
@@ -315,7 +315,7 @@ fn packet_ids_go_round() {
         assert_eq!(client.send("SEND|destination:t||@"), [published(packet_id, "t", "", &[])]);
         client.verdict(packet_id, Reason::Success);
     }
-    assert_eq!(client.send("DISCONNECT||@"), [Call::Close(End::Normal)]);
+    assert_eq!(client.send("DISCONNECT||@"), [Call::Close(EndReason::Normal)]);
 }
 
 #[test]
@@ -384,9 +384,9 @@ fn an_acknowledgement_covers_earlier_messages_only_with_ack_client() {
     assert_eq!(client.send("ACK|message-id:5||@"), [puback(11), puback(14)]);
     assert_eq!(
         client.send("NACK|id:2||@"),
-        [Call::Dropped { topic: "t".into(), loss: Loss::Rejected }, puback(12)]
+        [Call::Dropped { topic: "t".into(), loss: LossReason::Rejected }, puback(12)]
     );
-    assert_eq!(client.send("DISCONNECT||@"), [Call::Close(End::Normal)]);
+    assert_eq!(client.send("DISCONNECT||@"), [Call::Close(EndReason::Normal)]);
 }
 
 #[test]
@@ -394,9 +394,9 @@ fn a_client_that_never_acknowledges_is_served_and_reported() {
     let mut client = Client::connected("1.2");
     let identifier = client.subscribe("destination:t|ack:client");
     assert!((1..=10_000).all(|packet_id| client.deliver(identifier, packet_id).is_empty()));
-    assert_eq!(client.machine.lacks_acknowledgements(), None);
+    assert_eq!(client.machine.client_id_if_auto_acked(), None);
     assert_eq!(client.deliver(identifier, 10_001), [puback(1)]);
-    assert_eq!(client.machine.lacks_acknowledgements(), Some("c"));
+    assert_eq!(client.machine.client_id_if_auto_acked(), Some("c"));
 }
 
 #[test]
@@ -444,7 +444,7 @@ fn a_commit_authorizes_then_publishes_then_acknowledges() {
 #[test]
 fn one_forbidden_topic_stops_the_whole_transaction() {
     let mut client = committing();
-    assert_eq!(client.verdict(3, Reason::NotAuthorized), [Call::Close(End::ProtocolError)]);
+    assert_eq!(client.verdict(3, Reason::NotAuthorized), [Call::Close(EndReason::ProtocolError)]);
     client.assert_error("|receipt-id:c|");
 }
 
@@ -474,7 +474,7 @@ fn heart_beats_go_both_ways() {
     client.at(1_500);
     assert_eq!(client.read(), "|");
     client.send("|");
-    assert_eq!((client.at(4_249), client.at(4_250)), (vec![], vec![Call::Close(End::TimedOut)]));
+    assert_eq!((client.at(4_249), client.at(4_250)), (vec![], vec![Call::Close(EndReason::TimedOut)]));
 }
 
 #[test]
@@ -483,7 +483,7 @@ fn heart_beats_have_a_least_interval_which_the_client_learns() {
     client.send("CONNECT|heart-beat:1,10||@");
     client.event(CONNECTED);
     assert!(client.read().contains("|heart-beat:100,100|"));
-    assert_eq!((client.at(274), client.at(275)), (vec![], vec![Call::Close(End::TimedOut)]));
+    assert_eq!((client.at(274), client.at(275)), (vec![], vec![Call::Close(EndReason::TimedOut)]));
 }
 
 #[test]
@@ -498,7 +498,7 @@ fn the_output_splits_into_whole_frames() {
     for end in [&b"\n"[..], b"content-length:4\n\n\0\n\n\0\0", b"text/plain\n\n\0"] {
         let frame = client.machine.first_frame().to_vec();
         assert!(frame.ends_with(end) && (frame.len() == 1 || frame.starts_with(b"MESSAGE\n")), "{frame:?}");
-        client.machine.written(frame.len(), client.now);
+        client.machine.consume_output(frame.len(), client.now);
     }
     assert_eq!(client.machine.first_frame(), b"");
 }

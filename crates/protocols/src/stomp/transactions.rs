@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use super::fault::Fault;
 use super::message::Message;
 use super::receipts::Receipt;
-use super::unacknowledged::Answer;
+use super::unacknowledged::AckOrNack;
 
-/// Limit for all open transactions of a connection.
+/// Maximum number of bytes in all open transactions of a connection.
 const BYTES_MAX: usize = 16 << 20;
-/// Memory of a transaction or a frame beside its texts.
+/// The memory overhead of a transaction or a frame in addition to its texts.
 const ENTRY_BYTES: usize = 256;
 
-pub(super) enum Action {
+pub(super) enum TransactionAction {
     Send(Message<'static>),
-    Answer(Answer),
+    Answer(AckOrNack),
 }
 
 #[derive(Default)]
 pub(super) struct Transaction {
-    pub actions: Vec<(Action, Receipt)>,
+    pub actions: Vec<(TransactionAction, Receipt)>,
     pub bytes: usize,
 }
 
@@ -35,16 +35,18 @@ impl Transactions {
             return Err(Fault::RepeatedTransaction(name.into()));
         }
         self.open.insert(name.into(), Transaction::default());
-        self.grow(name, name.len()).map(drop)
+        self.reserve_bytes(name, name.len()).map(drop)
     }
 
-    pub fn add(&mut self, name: &str, action: Action, receipt: Receipt) -> Result<(), Fault> {
-        let bytes = if let Action::Send(message) = &action { message.bytes() } else { 0 };
-        self.grow(name, bytes + receipt.as_deref().map_or(0, str::len))?.actions.push((action, receipt));
+    pub fn add(&mut self, name: &str, action: TransactionAction, receipt: Receipt) -> Result<(), Fault> {
+        let bytes = if let TransactionAction::Send(message) = &action { message.bytes() } else { 0 };
+        self.reserve_bytes(name, bytes + receipt.as_deref().map_or(0, str::len))?
+            .actions
+            .push((action, receipt));
         Ok(())
     }
 
-    fn grow(&mut self, name: &str, bytes: usize) -> Result<&mut Transaction, Fault> {
+    fn reserve_bytes(&mut self, name: &str, bytes: usize) -> Result<&mut Transaction, Fault> {
         let transaction = self.open.get_mut(name).ok_or_else(|| Fault::UnknownTransaction(name.into()))?;
         transaction.bytes += ENTRY_BYTES + bytes;
         self.bytes += ENTRY_BYTES + bytes;

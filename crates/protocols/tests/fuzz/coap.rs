@@ -76,9 +76,9 @@ fn request(random: &mut Random) -> Vec<u8> {
     let blocks =
         [None, None, None, None, Some(0), Some(0x08), Some(0x10), Some(0x18), Some(0x16), Some(0xFF_FFF6)];
     Message::new(Header { kind, code, id: random.below(4) as u16, token: [random.below(2) as u8; 8].into() })
-        .with(CoapOption::UriPath, random.choose(&["mqtt", "ps"]).as_bytes())
-        .with(CoapOption::UriPath, random.choose(&["a", "a", "a/b", "#"]).as_bytes())
-        .with(CoapOption::UriQuery, random.choose(&["c=d", "c=d", "c=d", "c=e", "x"]).as_bytes())
+        .with_option(CoapOption::UriPath, random.choose(&["mqtt", "ps"]).as_bytes())
+        .with_option(CoapOption::UriPath, random.choose(&["a", "a", "a/b", "#"]).as_bytes())
+        .with_option(CoapOption::UriQuery, random.choose(&["c=d", "c=d", "c=d", "c=e", "x"]).as_bytes())
         .with_number(CoapOption::Observe, random.choose(&[None, Some(0), Some(0), Some(1)]))
         .with_number(CoapOption::ContentFormat, random.choose(&[42, 42, 40, 50]))
         .with_number(

@@ -126,7 +126,7 @@ fn request(code: u8, id: u16, uri: &str) -> Message {
     let path = words.next().unwrap().split('/').map(|it| (CoapOption::UriPath, it));
     let message = Message::new(Header { kind: Kind::Confirmable, code, id, token: Token::default() });
     (path.chain(words.map(|it| (CoapOption::UriQuery, it))))
-        .fold(message, |it, (option, text)| it.with(option, text.as_bytes()))
+        .fold(message, |it, (option, text)| it.with_option(option, text.as_bytes()))
         .with_payload(b"</3/0/0>,</1/0>,")
 }
 
@@ -173,6 +173,6 @@ fn any_sequence_of_inputs_leaves_no_device_behind() {
         random.list(150, |random| world.step(random));
         world.broker(3, Reason::Success);
         world.wait(86_493_000);
-        assert!(world.fx.open.is_empty() && world.gateway.channels(0).next().is_none());
+        assert!(world.fx.open.is_empty() && world.gateway.registered_devices(0).next().is_none());
     });
 }

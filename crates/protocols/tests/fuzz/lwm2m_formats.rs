@@ -21,7 +21,7 @@ fn samples(start: &str) -> Vec<Vec<u8>> {
 
 fn read(path: &str, format: u16, payload: &[u8], objects: &Objects) -> Value {
     let response = Response { code: 0x45, format: Some(format), observe: Some(1), payload };
-    let uplink = uplink::answer(&Command::observe(path).unwrap().0, &response, objects, 600);
+    let uplink = uplink::from_response(&Command::observe(path).unwrap().0, &response, objects, 600);
     assert!(uplink.json.len() <= 600);
     serde_json::from_slice::<Value>(&uplink.json).unwrap()["data"].take()
 }
@@ -34,7 +34,9 @@ fn each_accepted_command_has_uplinks_in_valid_json() {
         assert!(request.path.iter().chain(&request.query).all(|option| (1..=255).contains(&option.len())));
         let response =
             Response { code: 0x45, format: request.format, observe: Some(1), payload: &request.payload };
-        for json in [uplink::ack(&command), uplink::answer(&command, &response, &objects, 600).json] {
+        for json in
+            [uplink::encode_ack(&command), uplink::from_response(&command, &response, &objects, 600).json]
+        {
             serde_json::from_slice::<&RawValue>(&json).unwrap();
         }
     });
@@ -83,7 +85,7 @@ fn an_object_list_has_only_paths_of_its_text() {
     let samples = [br#"</lw>;rt="oma.lwm2m";ct="60,\"",</lw/1/0>;obs, </3>;ver=1.1"#.to_vec()];
     fuzz("lwm2m links", 10_000, |random| {
         let text = String::from_utf8_lossy(&random.bytes(&samples, SPECIAL)).into_owned();
-        for path in link::object_list(&text).unwrap_or_default().1 {
+        for path in link::parse_object_list(&text).unwrap_or_default().1 {
             assert!(text.contains(&path) && !path.contains(['<', '>', '\0']), "{text}");
         }
     });

@@ -72,7 +72,7 @@ impl World {
             0 => machine.receive(&random.bytes(&FRAMES.map(Vec::from), SPECIAL), *now, fx),
             1 => *now = now.plus(random.below(40_000) as u64),
             2..5 => fx.is_full = random.below(3) == 0,
-            5..8 => machine.written(random.below(machine.output().len() + 1), *now),
+            5..8 => machine.consume_output(random.below(machine.output().len() + 1), *now),
             8..20 if !self.asked.is_empty() => {
                 let reason = if random.below(30) == 0 { Reason::NotAuthorized } else { Reason::Success };
                 let packet_id = self.asked.remove(random.below(self.asked.len()));

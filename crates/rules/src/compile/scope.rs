@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::event::Column;
-use crate::path::Step;
-use crate::program::{Route, Source};
+use crate::path::PathSegment;
+use crate::program::{DynamicPath, ValueSource};
 
 #[derive(Clone, Default)]
 pub(super) struct Scope {
@@ -16,12 +16,13 @@ pub(super) struct Scope {
     pub has_columns: bool,
     /// The columns that fields have changed.
     pub columns: BTreeMap<String, Binding>,
-    /// Names that fields have added. One may hide a column, which `payload.x` and functions such as `topic()` still see.
+    /// Names that fields have added. An alias may hide a column, which `payload.x` and functions such as `topic()` still
+    /// see.
     pub aliases: BTreeMap<String, Binding>,
 }
 
 impl Scope {
-    pub(super) fn of_event() -> Scope {
+    pub(super) fn with_event_columns() -> Scope {
         Scope { has_columns: true, ..Scope::default() }
     }
 
@@ -34,37 +35,37 @@ impl Scope {
     }
 
     /// Returns the source of a name that no field has written.
-    pub(super) fn original(&self, name: &str) -> Source {
-        match Column::named(name) {
-            _ if !self.has_columns => Source::Missing,
-            Some(column) => Source::Column(column),
-            None => Source::Other(name.into()),
+    pub(super) fn original_source(&self, name: &str) -> ValueSource {
+        match Column::from_name(name) {
+            _ if !self.has_columns => ValueSource::Missing,
+            Some(column) => ValueSource::Column(column),
+            None => ValueSource::Other(name.into()),
         }
     }
 }
 
-/// The value of a name. Changes along paths wait here, so that an object is built only if something reads it.
+/// The value of a name. Writes to paths below the name stay pending here, so an object is built only if something reads it.
 #[derive(Clone)]
 pub(super) struct Binding {
-    pub base: Source,
-    pub changes: Vec<(Arc<Route>, Source)>,
+    pub base: ValueSource,
+    pub changes: Vec<(Arc<DynamicPath>, ValueSource)>,
     /// Whether only paths below the name were written, as by the field `payload.t`.
     pub is_partial: bool,
 }
 
 impl Binding {
-    pub(super) fn whole(base: Source) -> Binding {
+    pub(super) fn without_changes(base: ValueSource) -> Binding {
         Binding { base, changes: Vec::new(), is_partial: false }
     }
 
-    /// Tells whether a waiting change can affect the value at a path.
-    pub(super) fn affects(&self, read: &Route) -> bool {
+    /// Returns whether a pending change can affect the value at the path `read`.
+    pub(super) fn affects(&self, read: &DynamicPath) -> bool {
         !self.changes.iter().all(|(written, _)| {
             let mut keys = written
                 .steps
                 .iter()
                 .zip(&read.steps)
-                .take_while(|pair| matches!(pair, (Step::Key(_), Step::Key(_))));
+                .take_while(|pair| matches!(pair, (PathSegment::Key(_), PathSegment::Key(_))));
             keys.any(|(written, read)| written != read)
         })
     }

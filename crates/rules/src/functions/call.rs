@@ -1,4 +1,4 @@
-//! The row of a function, and the access to its arguments.
+//! The definition of a built-in function, and typed access to the arguments of a call.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -9,31 +9,31 @@ use crate::host::Host;
 use crate::pattern::Pattern;
 use crate::value::Value;
 
-/// The cost of a call, apart from the size of its arguments.
+/// The fixed cost of a function call in budget steps. The size of the arguments adds to the cost.
 const CALL_STEPS: usize = 20;
-/// The bytes of a text that a function processes for one step.
+/// Number of bytes of text arguments that cost one step of the budget.
 const BYTES_PER_STEP: usize = 2;
 
-pub(super) type Returned<'r> = Result<Value<'r>, Fault>;
+pub(super) type CallResult<'r> = Result<Value<'r>, Fault>;
 
 #[derive(Debug)]
 pub(crate) struct Function {
     /// The name and the parameters. Square brackets mark optional ones, and `...` any number of further ones.
     pub signature: &'static str,
-    pub needs: Needs,
-    pub body: for<'r> fn(&mut Call<'r, '_>) -> Returned<'r>,
+    pub needs: Preparation,
+    pub body: for<'r> fn(&mut Call<'r, '_>) -> CallResult<'r>,
     #[cfg(test)]
     pub description: &'static str,
-    /// An expression, and its value as JSON.
+    /// An example expression that calls the function, and the expected result as JSON.
     #[cfg(test)]
     pub example: (&'static str, &'static str),
 }
 
 /// The preparation that the compiler does for a function.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Needs {
+pub(crate) enum Preparation {
     Nothing,
-    /// The column is passed before the written arguments.
+    /// The compiler passes this column as the first argument, before the arguments in the SQL text.
     Column(Column),
     /// The second argument is compiled once if it is a constant.
     Pattern,
@@ -44,7 +44,7 @@ macro_rules! rows {
     ($($signature:literal $([$needs:expr])?: $description:literal, $example:literal => $value:literal, $body:expr;)*) => {
         pub(super) const FUNCTIONS: &[super::call::Function] = &[$(super::call::Function {
             signature: $signature,
-            needs: [$($needs,)? super::call::Needs::Nothing][0],
+            needs: [$($needs,)? super::call::Preparation::Nothing][0],
             body: $body,
             #[cfg(test)]
             description: $description,
@@ -60,23 +60,24 @@ impl Function {
         self.signature.split('(').next().unwrap_or_default()
     }
 
-    pub(crate) fn takes(&self, arguments: usize) -> bool {
+    pub(crate) fn accepts_argument_count(&self, arguments: usize) -> bool {
         let count = |list: &str| list.split(',').filter(|it| it.contains(char::is_alphabetic)).count();
         let parameters = &self.signature[self.name().len()..];
         let required = parameters.split('[').next().unwrap_or_default();
         arguments >= count(required) && (arguments <= count(parameters) || parameters.contains("..."))
     }
 
-    pub(crate) fn call<'r>(&self, call: &mut Call<'r, '_>) -> Returned<'r> {
+    pub(crate) fn call<'r>(&self, call: &mut Call<'r, '_>) -> CallResult<'r> {
         let bytes: usize = call.arguments.iter().filter_map(Value::as_bytes).map(<[u8]>::len).sum();
         call.budget.spend_steps(CALL_STEPS + bytes / BYTES_PER_STEP)?;
-        (self.body)(call).map_err(|fault| fault.within(self.name()))
+        (self.body)(call).map_err(|fault| fault.prefixed_with(self.name()))
     }
 }
 
-/// One call. The caller pays for the result, so a function checks the budget only if the result can far exceed the arguments.
+/// One function call. The caller charges the result to the budget, so a function checks the budget only if its result can be
+/// much larger than its arguments.
 pub(crate) struct Call<'r, 'c> {
-    /// Their number fits the signature.
+    /// The arguments of the call. Their number always matches the signature of the function.
     pub arguments: &'c [Value<'r>],
     pub budget: &'c mut Budget,
     pub host: &'c mut dyn Host,
@@ -84,7 +85,7 @@ pub(crate) struct Call<'r, 'c> {
 }
 
 impl<'r, 'c> Call<'r, 'c> {
-    pub(super) fn has(&self, index: usize) -> bool {
+    pub(super) fn has_argument(&self, index: usize) -> bool {
         index < self.arguments.len()
     }
 
@@ -94,7 +95,7 @@ impl<'r, 'c> Call<'r, 'c> {
     }
 
     pub(super) fn bytes(&self, index: usize) -> Result<&'c [u8], Fault> {
-        self.value(index).as_bytes().ok_or_else(|| self.value(index).is_not("a text"))
+        self.value(index).as_bytes().ok_or_else(|| self.value(index).type_error("a text"))
     }
 
     pub(super) fn str(&self, index: usize) -> Result<&'c str, Fault> {
@@ -105,11 +106,11 @@ impl<'r, 'c> Call<'r, 'c> {
         if let Value::Int(it) = self.value(index) {
             Ok(*it)
         } else {
-            Err(self.value(index).is_not("an integer"))
+            Err(self.value(index).type_error("an integer"))
         }
     }
 
-    pub(super) fn count(&self, index: usize) -> Result<usize, Fault> {
+    pub(super) fn non_negative_int(&self, index: usize) -> Result<usize, Fault> {
         usize::try_from(self.int(index)?).map_err(|_| Fault::new("a position or length is negative"))
     }
 
@@ -121,22 +122,23 @@ impl<'r, 'c> Call<'r, 'c> {
         if let Value::Array(items) = self.value(index) {
             Ok(items)
         } else {
-            Err(self.value(index).is_not("an array"))
+            Err(self.value(index).type_error("an array"))
         }
     }
 
-    /// Reads one of several words. The first one is the default.
+    /// Reads an argument that must be one of the keywords in `choices`. The first keyword is the default.
     pub(super) fn choice<T: Copy>(&self, index: usize, choices: &[(&str, T)]) -> Result<T, Fault> {
         let word = self.value(index).as_bytes();
-        let found = choices.iter().find(|(name, _)| !self.has(index) || word == Some(name.as_bytes()));
+        let found =
+            choices.iter().find(|(name, _)| !self.has_argument(index) || word == Some(name.as_bytes()));
         found.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
             Fault::new(format!("argument {} must be '{}'", index + 1, names.join("' or '")))
         })
     }
 
-    /// Returns a part of the text in the first argument. It is not copied if that text is borrowed.
-    pub(super) fn part(&self, range: Range<usize>) -> Value<'r> {
+    /// Returns a byte range of the text in the first argument, without a copy if that text is borrowed.
+    pub(super) fn substring(&self, range: Range<usize>) -> Value<'r> {
         match self.value(0) {
             Value::Text(Cow::Borrowed(text)) => text[range].into(),
             other => other.as_bytes().map(|text| text[range].to_vec()).into(),

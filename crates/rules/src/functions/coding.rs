@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::bufread::{DeflateDecoder, DeflateEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
 use sha2::Digest;
 
-use super::call::{Call, Returned, rows};
+use super::call::{Call, CallResult, rows};
 use super::term;
 use crate::fault::Fault;
 use crate::json;
@@ -20,19 +20,19 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 const LEVEL: Compression = Compression::new(6);
-/// The cost of setting up the tables of deflate.
+/// The cost, in budget steps, of setting up the tables for deflate compression.
 const STREAM_STEPS: usize = 1000;
-/// The operating system in the header of gzip.
+/// The code for Unix in the operating system field of the gzip header.
 const UNIX: u8 = 3;
 
 rows! {
     "md5(bytes)": "MD5 in lower-case hexadecimal digits.", "substr(md5('abc'), 0, 8)" => r#""90015098""#,
-        |call| Ok(hex(&md5::Md5::digest(call.bytes(0)?)).into());
-    "sha(bytes)": "SHA-1 in the same form.", "substr(sha('abc'), 0, 8)" => r#""a9993e36""#, |call| Ok(hex(&sha1::Sha1::digest(call.bytes(0)?)).into());
+        |call| Ok(encode_hex(&md5::Md5::digest(call.bytes(0)?)).into());
+    "sha(bytes)": "SHA-1 in the same form.", "substr(sha('abc'), 0, 8)" => r#""a9993e36""#, |call| Ok(encode_hex(&sha1::Sha1::digest(call.bytes(0)?)).into());
     "sha256(bytes)": "SHA-256 in the same form.", "substr(sha256('abc'), 0, 8)" => r#""ba7816bf""#,
-        |call| Ok(hex(&sha2::Sha256::digest(call.bytes(0)?)).into());
-    "bin2hexstr(bytes)": "Upper-case hexadecimal digits.", "bin2hexstr('OK')" => r#""4F4B""#, |call| Ok(hex(call.bytes(0)?).to_ascii_uppercase().into());
-    "hexstr2bin(text)": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, unhex;
+        |call| Ok(encode_hex(&sha2::Sha256::digest(call.bytes(0)?)).into());
+    "bin2hexstr(bytes)": "Upper-case hexadecimal digits.", "bin2hexstr('OK')" => r#""4F4B""#, |call| Ok(encode_hex(call.bytes(0)?).to_ascii_uppercase().into());
+    "hexstr2bin(text)": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, decode_hex;
     "base64_encode(bytes)": "Base64 with padding.", "base64_encode('OK')" => r#""T0s=""#, |call| Ok(BASE64.encode(call.bytes(0)?).into());
     "base64_decode(text)": "The reverse. White space is ignored.", "base64_decode('T0s=')" => r#""OK""#, base64_decode;
     "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 0.5])" => r#""[1,0.5]""#, |call| Ok(call.value(0).to_json().into());
@@ -53,7 +53,7 @@ rows! {
     "uuid_v4_no_hyphen()": "The same as 32 digits.", "substr(uuid_v4_no_hyphen(), 12, 1)" => r#""4""#, |call| Ok(uuid(call, b""));
 }
 
-fn hex(bytes: &[u8]) -> Vec<u8> {
+fn encode_hex(bytes: &[u8]) -> Vec<u8> {
     bytes
         .iter()
         .flat_map(|byte| [byte >> 4, byte & 15])
@@ -61,7 +61,7 @@ fn hex(bytes: &[u8]) -> Vec<u8> {
         .collect()
 }
 
-fn unhex<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn decode_hex<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let byte = |digits: &[u8]| {
         digits.iter().try_fold(0, |byte, digit| Some(byte * 16 + char::from(*digit).to_digit(16)? as u8))
     };
@@ -69,20 +69,20 @@ fn unhex<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
     bytes.map(Value::from).ok_or_else(|| Fault::new("a character is not a hexadecimal digit"))
 }
 
-fn base64_decode<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn base64_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let text: Vec<u8> = call.bytes(0)?.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
     BASE64.decode(text).map(Value::from).map_err(|_| Fault::new("the text is not Base64"))
 }
 
-pub(super) fn json_decode<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+pub(super) fn json_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     match call.value(0) {
         Value::Text(Cow::Borrowed(text)) => json::parse(text, call.budget),
         _ => json::parse(call.bytes(0)?, call.budget).map(Value::into_owned),
     }
 }
 
-/// Reads at most one byte more than the budget has.
-fn read_all(call: &mut Call, stream: &mut dyn Read) -> Returned<'static> {
+/// Reads a stream to its end. Stops with a fault one byte after the remaining byte budget.
+fn read_all(call: &mut Call, stream: &mut dyn Read) -> CallResult<'static> {
     call.budget.spend_steps(STREAM_STEPS)?;
     let mut out = Vec::new();
     stream
@@ -95,8 +95,8 @@ fn read_all(call: &mut Call, stream: &mut dyn Read) -> Returned<'static> {
 
 fn uuid(call: &mut Call, separator: &[u8]) -> Value<'static> {
     let mut bytes = [call.host.random().to_le_bytes(), call.host.random().to_le_bytes()].concat();
-    // The version and the variant of RFC 9562.
+    // Sets the version and variant bits of a random UUID (RFC 9562).
     bytes[6] = (bytes[6] & 0x0F) | 0x40;
     bytes[8] = (bytes[8] & 0x3F) | 0x80;
-    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join(separator).into()
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| encode_hex(&bytes[group])).join(separator).into()
 }

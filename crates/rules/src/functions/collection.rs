@@ -1,15 +1,15 @@
 //! Functions of arrays and objects.
 
-use super::call::{Call, Returned, rows};
+use super::call::{Call, CallResult, rows};
 use crate::fault::{DEPTH_MAX, Fault};
-use crate::path::{self, Step};
+use crate::path::{self, PathSegment};
 use crate::value::{Object, Value};
 
 rows! {
     "nth(n, array)": "Element n, from 1. Beyond the ends it is a fault.", "nth(2, [7, 8, 9])" => "8",
-        |call| element(call.array(1)?.get(call.count(0)?.wrapping_sub(1)));
-    "first(array)": "The first element.", "first([7, 8, 9])" => "7", |call| element(call.array(0)?.first());
-    "last(array)": "The last element.", "last([7, 8, 9])" => "9", |call| element(call.array(0)?.last());
+        |call| require_element(call.array(1)?.get(call.non_negative_int(0)?.wrapping_sub(1)));
+    "first(array)": "The first element.", "first([7, 8, 9])" => "7", |call| require_element(call.array(0)?.first());
+    "last(array)": "The last element.", "last([7, 8, 9])" => "9", |call| require_element(call.array(0)?.last());
     "length(array)": "The number of elements.", "length([7, 8, 9])" => "3", |call| Ok(call.array(0)?.len().into());
     "sublist(n, array)": "The first n elements.", "sublist(2, [7, 8, 9])" => "[7,8]", |call| sublist(call.array(1)?, 1, call.int(0)?);
     "sublist(from, n, array)": "Up to n elements from a position, which counts from 1.", "sublist(2, 5, [7, 8, 9])" => "[8,9]",
@@ -23,11 +23,11 @@ rows! {
     "mput(key, value, object)": "A copy with a value for one key.", "mput('v1.2', 5, map_new())" => r#"{"v1.2":5}"#, mput;
 }
 
-fn element<'r>(element: Option<&Value<'r>>) -> Returned<'r> {
+fn require_element<'r>(element: Option<&Value<'r>>) -> CallResult<'r> {
     element.cloned().ok_or_else(|| Fault::new("the array has no such element"))
 }
 
-pub(crate) fn sublist<'r>(items: &[Value<'r>], from: i64, length: i64) -> Returned<'r> {
+pub(crate) fn sublist<'r>(items: &[Value<'r>], from: i64, length: i64) -> CallResult<'r> {
     let start = usize::try_from(from.saturating_sub(1))
         .map_err(|_| Fault::new("a range begins before the first element"))?;
     let Some(rest) = items.get(start..) else { return Ok(Value::array([])) };
@@ -35,36 +35,36 @@ pub(crate) fn sublist<'r>(items: &[Value<'r>], from: i64, length: i64) -> Return
     Ok(Value::array(rest.iter().take(length).cloned()))
 }
 
-pub(super) fn dotted_path(text: &[u8]) -> Result<Vec<Step<'static>>, Fault> {
-    let steps: Vec<_> = Step::keys(text).take(DEPTH_MAX + 1).collect();
+pub(super) fn parse_dotted_path(text: &[u8]) -> Result<Vec<PathSegment<'static>>, Fault> {
+    let steps: Vec<_> = PathSegment::from_dotted_keys(text).take(DEPTH_MAX + 1).collect();
     if steps.len() > DEPTH_MAX { Err(Fault::too_deep()) } else { Ok(steps) }
 }
 
-fn map_get<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
-    let value = path::get(call.value(1), &dotted_path(call.bytes(0)?)?, call.budget)?;
+fn map_get<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let value = path::get(call.value(1), &parse_dotted_path(call.bytes(0)?)?, call.budget)?;
     Ok(if value == Value::Missing { call.value(2).clone() } else { value })
 }
 
-fn map_put<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn map_put<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let mut target =
         if let object @ Value::Object(_) = call.value(2) { object.clone() } else { Value::Missing };
-    let path: Vec<Step> = dotted_path(call.bytes(0)?)?;
+    let path: Vec<PathSegment> = parse_dotted_path(call.bytes(0)?)?;
     path::put(&mut target, path, call.value(1).clone(), call.budget)?;
     Ok(target)
 }
 
-fn mget<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
-    let object = object(call.value(1))?;
-    let key = call.value(0).as_bytes().or(call.value(0).word().map(str::as_bytes));
+fn mget<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let object = require_object(call.value(1))?;
+    let key = call.value(0).as_bytes().or(call.value(0).atom_name().map(str::as_bytes));
     Ok(key.and_then(|key| object.get(key)).unwrap_or(call.value(2)).clone())
 }
 
-fn mput<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
-    let mut object = object(call.value(2))?.clone();
+fn mput<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let mut object = require_object(call.value(2))?.clone();
     *object.entry(call.value(0).to_text().into_owned().into()) = call.value(1).clone();
     Ok(Value::Object(object))
 }
 
-fn object<'v, 'r>(value: &'v Value<'r>) -> Result<&'v Object<'r>, Fault> {
-    if let Value::Object(object) = value { Ok(object) } else { Err(value.is_not("an object")) }
+fn require_object<'v, 'r>(value: &'v Value<'r>) -> Result<&'v Object<'r>, Fault> {
+    if let Value::Object(object) = value { Ok(object) } else { Err(value.type_error("an object")) }
 }

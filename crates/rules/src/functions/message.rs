@@ -1,29 +1,29 @@
 //! Functions that read columns of the event.
 
-use super::call::{Call, Needs, Returned, rows};
-use super::collection::dotted_path;
+use super::call::{Call, CallResult, Preparation, rows};
+use super::collection::parse_dotted_path;
 use crate::event::Column;
 use crate::fault::Fault;
 use crate::operator::Comparison;
-use crate::path::{self, Step};
+use crate::path::{self, PathSegment};
 use crate::value::{Object, Value};
 
 rows! {
-    "msgid()" [Needs::Column(Column::Id)]: "The column `id`.", "strlen(msgid())" => "32", column;
-    "qos()" [Needs::Column(Column::Qos)]: "The column `qos`.", "qos() + 1" => "2", column;
-    "topic()" [Needs::Column(Column::Topic)]: "The column `topic`.", "topic()" => r#""t/a""#, column;
-    "topic(n)" [Needs::Column(Column::Topic)]: "Level n of the topic, from 1.", "topic(2)" => r#""a""#, level;
-    "username()" [Needs::Column(Column::Username)]: "The column `username`.", "username()" => r#""u_emqx""#, column;
-    "peerhost()" [Needs::Column(Column::PeerHost)]: "The column `peerhost`.", "peerhost()" => r#""192.168.0.10""#, column;
-    "clientip()" [Needs::Column(Column::PeerHost)]: "The column `peerhost`.", "clientip() = peerhost" => "true", column;
+    "msgid()" [Preparation::Column(Column::Id)]: "The column `id`.", "strlen(msgid())" => "32", column;
+    "qos()" [Preparation::Column(Column::Qos)]: "The column `qos`.", "qos() + 1" => "2", column;
+    "topic()" [Preparation::Column(Column::Topic)]: "The column `topic`.", "topic()" => r#""t/a""#, column;
+    "topic(n)" [Preparation::Column(Column::Topic)]: "Level n of the topic, from 1.", "topic(2)" => r#""a""#, topic_level;
+    "username()" [Preparation::Column(Column::Username)]: "The column `username`.", "username()" => r#""u_emqx""#, column;
+    "peerhost()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "peerhost()" => r#""192.168.0.10""#, column;
+    "clientip()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "clientip() = peerhost" => "true", column;
     "clientid()": "Always missing. Use the column `clientid`.", "is_null(clientid())" => "true", |_| Ok(Value::Missing);
-    "payload()" [Needs::Column(Column::Payload)]: "The column `payload`.", "payload() = payload" => "true", column;
-    "payload(path)" [Needs::Column(Column::Payload)]: "Missing, unless a field has made the payload an object. Use `payload.a.b`.",
+    "payload()" [Preparation::Column(Column::Payload)]: "The column `payload`.", "payload() = payload" => "true", column;
+    "payload(path)" [Preparation::Column(Column::Payload)]: "Missing, unless a field has made the payload an object. Use `payload.a.b`.",
         "is_null(payload('msg'))" => "true", payload;
-    "flags()" [Needs::Column(Column::Flags)]: "The column `flags`, or an empty object.", "is_map(flags())" => "true",
+    "flags()" [Preparation::Column(Column::Flags)]: "The column `flags`, or an empty object.", "is_map(flags())" => "true",
         |call| if *call.value(0) == Value::Missing { Ok(Value::Object(Object::default())) } else { column(call) };
-    "flag(name)" [Needs::Column(Column::Flags)]: "One flag, such as `'retain'`.", "flag('dup') = flags.dup" => "true",
-        |call| path::get(call.value(0), &[Step::Key(call.value(1).to_text())], call.budget);
+    "flag(name)" [Preparation::Column(Column::Flags)]: "One flag, such as `'retain'`.", "flag('dup') = flags.dup" => "true",
+        |call| path::get(call.value(0), &[PathSegment::Key(call.value(1).to_text())], call.budget);
     "contains_topic(array, topic[, qos])": "Whether an array of objects with `topic` and `qos` has the topic.",
         r#"contains_topic(json_decode('[{"topic":"a/b"}]'), 'a/b')"# => "true", |call| contains_topic(call, Comparison::Equal);
     "contains_topic_match(array, filter[, qos])": "Whether such an array has a topic that matches the filter.",
@@ -32,11 +32,11 @@ rows! {
     "null()": "A missing value.", "null() = payload.other" => "true", |_| Ok(Value::Missing);
 }
 
-fn column<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn column<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     Ok(call.value(0).clone())
 }
 
-fn level<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn topic_level<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let wanted = call.int(1)?;
     if *call.value(0) == Value::Missing {
         return Ok(Value::Missing);
@@ -44,27 +44,27 @@ fn level<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
     let mut start = 0;
     for (number, level) in (1..).zip(call.bytes(0)?.split(|byte| *byte == b'/')) {
         if number == wanted {
-            return Ok(call.part(start..start + level.len()));
+            return Ok(call.substring(start..start + level.len()));
         }
         start += level.len() + 1;
     }
     Err(Fault::new("the topic has no such level"))
 }
 
-fn payload<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn payload<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     match call.value(0) {
-        payload @ Value::Object(_) => path::get(payload, &dotted_path(call.bytes(1)?)?, call.budget),
+        payload @ Value::Object(_) => path::get(payload, &parse_dotted_path(call.bytes(1)?)?, call.budget),
         _ => Ok(Value::Missing),
     }
 }
 
-fn contains_topic<'r>(call: &mut Call<'r, '_>, comparison: Comparison) -> Returned<'r> {
+fn contains_topic<'r>(call: &mut Call<'r, '_>, comparison: Comparison) -> CallResult<'r> {
     for item in call.array(0)? {
         call.value(1).charge(call.budget)?;
         if let Some(topic) = item.get("topic")
             && comparison.apply(topic, call.value(1))?
         {
-            return Ok((!call.has(2) || item.get("qos") == Some(call.value(2))).into());
+            return Ok((!call.has_argument(2) || item.get("qos") == Some(call.value(2))).into());
         }
     }
     Ok(false.into())

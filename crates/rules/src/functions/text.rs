@@ -6,8 +6,8 @@ use std::ops::Range;
 use memchr::memmem;
 use unicode_segmentation::UnicodeSegmentation;
 
-use super::call::{Call, Needs, Returned, rows};
-use super::convert::joined;
+use super::call::{Call, CallResult, Preparation, rows};
+use super::convert::flatten_to_text;
 use super::format::sprintf;
 use crate::fault::Fault;
 use crate::pattern::Pattern;
@@ -26,7 +26,7 @@ rows! {
     "ascii(text)": "The first byte.", "ascii('Z')" => "90",
         |call| call.bytes(0)?.first().map(|byte| Value::Int((*byte).into())).ok_or_else(|| Fault::new("the text is empty"));
     "concat(a, b)": "Two texts joined, as by `+`.", "concat('pump', '-17')" => r#""pump-17""#, |call| Ok([call.bytes(0)?, call.bytes(1)?].concat().into());
-    "split(text, separator)": "The parts that are not empty.", "split('x;;y;z', ';')" => r#"["x","y","z"]"#, |call| split(call, (Side::Both, Empty::Drop));
+    "split(text, separator)": "The parts that are not empty.", "split('x;;y;z', ';')" => r#"["x","y","z"]"#, |call| split(call, (Side::Both, EmptyParts::Drop));
     "split(text, separator, how)":
         "`'notrim'` keeps empty parts. `'leading'` and `'trailing'` split at the first or last separator only. `'leading_notrim'` and `'trailing_notrim'` do both.",
         "split('x;y;z', ';', 'leading')" => r#"["x","y;z"]"#, |call| split(call, call.choice(2, &SPLITS)?);
@@ -38,18 +38,18 @@ rows! {
         "replace('x/y/z', '/', '.')" => r#""x.y.z""#, replace;
     "pad(text, n[, side[, character]])": "Fills up to n characters at the side `'trailing'` (the default), `'leading'` or `'both'`.",
         "pad('17', 4, 'leading', '0')" => r#""0017""#, pad;
-    "regex_match(text, pattern)" [Needs::Pattern]: "Whether a [regular expression](#regular-expressions) matches anywhere.",
-        r"regex_match('pump-17', '-\d+$')" => "true", |call| Ok(pattern(call)?.is_match(&joined(call.value(0))?, call.budget)?.into());
-    "regex_replace(text, pattern, new)" [Needs::Pattern]: r"Replaces all matches. In the new text, `&` is the match, and `\1` or `\g{1}` a group.",
+    "regex_match(text, pattern)" [Preparation::Pattern]: "Whether a [regular expression](#regular-expressions) matches anywhere.",
+        r"regex_match('pump-17', '-\d+$')" => "true", |call| Ok(compiled_pattern(call)?.is_match(&flatten_to_text(call.value(0))?, call.budget)?.into());
+    "regex_replace(text, pattern, new)" [Preparation::Pattern]: r"Replaces all matches. In the new text, `&` is the match, and `\1` or `\g{1}` a group.",
         r"regex_replace('pump-17', '(.+)-(.+)', '\2/\1')" => r#""17/pump""#,
-        |call| Ok(pattern(call)?.replace_all(&joined(call.value(0))?, &joined(call.value(2))?, call.budget)?.into());
+        |call| Ok(compiled_pattern(call)?.replace_all(&flatten_to_text(call.value(0))?, &flatten_to_text(call.value(2))?, call.budget)?.into());
     "sprintf(format, ...)": "Formats as Erlang's `io:format` does: `~s` a text, `~b` an integer, `~.2f` a decimal, `~p` any value.",
         "sprintf('~s: ~.1f V', 'cell', 3.25)" => r#""cell: 3.3 V""#, |call| sprintf(call.bytes(0)?, &call.arguments[1..], call.budget);
     "sprintf_s(format, array)": "The same with the values in an array.", "sprintf_s('~2..0b:~2.16.0B', [7, 10])" => r#""07:0A""#,
         |call| sprintf(call.bytes(0)?, call.array(1)?, call.budget);
 }
 
-/// The end of a text at which a function works. A search with `Both` finds all matches.
+/// The side of a text on which a function works. A search with `Both` finds all matches.
 #[derive(Clone, Copy, PartialEq)]
 enum Side {
     Leading,
@@ -58,30 +58,30 @@ enum Side {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Empty {
+enum EmptyParts {
     Keep,
     Drop,
 }
 
-const SPLITS: [(&str, (Side, Empty)); 5] = [
-    ("notrim", (Side::Both, Empty::Keep)),
-    ("leading", (Side::Leading, Empty::Drop)),
-    ("trailing", (Side::Trailing, Empty::Drop)),
-    ("leading_notrim", (Side::Leading, Empty::Keep)),
-    ("trailing_notrim", (Side::Trailing, Empty::Keep)),
+const SPLITS: [(&str, (Side, EmptyParts)); 5] = [
+    ("notrim", (Side::Both, EmptyParts::Keep)),
+    ("leading", (Side::Leading, EmptyParts::Drop)),
+    ("trailing", (Side::Trailing, EmptyParts::Drop)),
+    ("leading_notrim", (Side::Leading, EmptyParts::Keep)),
+    ("trailing_notrim", (Side::Trailing, EmptyParts::Keep)),
 ];
 
-fn trim<'r>(call: &Call<'r, '_>, side: Side) -> Returned<'r> {
+fn trim<'r>(call: &Call<'r, '_>, side: Side) -> CallResult<'r> {
     // Unicode's Pattern_White_Space, which lacks the no-break space.
     let is_blank =
         |it| matches!(it, '\t'..='\r' | ' ' | '\u{85}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}');
     let text = call.str(0)?;
     let text = if side == Side::Leading { text } else { text.trim_end_matches(is_blank) };
     let kept = if side == Side::Trailing { text } else { text.trim_start_matches(is_blank) };
-    Ok(call.part(text.len() - kept.len()..text.len()))
+    Ok(call.substring(text.len() - kept.len()..text.len()))
 }
 
-fn substr<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn substr<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let bytes = call.bytes(0)?;
     // Binary data may follow the characters that are counted.
     let text = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
@@ -89,12 +89,14 @@ fn substr<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
         let mut ends = text[start..].grapheme_indices(true).map(|(at, _)| start + at).chain([text.len()]);
         ends.nth(count).map_or_else(|| call.str(0).map(str::len), Ok)
     };
-    let start = skip(0, call.count(1)?)?;
-    Ok(call.part(start..if call.has(2) { skip(start, call.count(2)?)? } else { bytes.len() }))
+    let start = skip(0, call.non_negative_int(1)?)?;
+    Ok(call.substring(
+        start..if call.has_argument(2) { skip(start, call.non_negative_int(2)?)? } else { bytes.len() },
+    ))
 }
 
 /// Returns the ranges between the matches of a separator. An empty separator never matches.
-fn parts(text: &[u8], separator: &[u8], side: Side) -> impl Iterator<Item = Range<usize>> {
+fn split_ranges(text: &[u8], separator: &[u8], side: Side) -> impl Iterator<Item = Range<usize>> {
     let mut next = Some(0);
     std::iter::from_fn(move || {
         let start = next?;
@@ -109,29 +111,30 @@ fn parts(text: &[u8], separator: &[u8], side: Side) -> impl Iterator<Item = Rang
     })
 }
 
-fn array_of_parts<'r>(call: &Call<'r, '_>, parts: impl Iterator<Item = Range<usize>>) -> Returned<'r> {
+fn array_of_parts<'r>(call: &Call<'r, '_>, parts: impl Iterator<Item = Range<usize>>) -> CallResult<'r> {
     let items = parts
         .enumerate()
-        .map(|(index, part)| call.budget.check_bytes(index * VALUE_BYTES).map(|()| call.part(part)));
+        .map(|(index, part)| call.budget.check_bytes(index * VALUE_BYTES).map(|()| call.substring(part)));
     items.collect::<Result<_, _>>().map(Value::Array)
 }
 
-fn split<'r>(call: &Call<'r, '_>, (side, empty): (Side, Empty)) -> Returned<'r> {
+fn split<'r>(call: &Call<'r, '_>, (side, empty): (Side, EmptyParts)) -> CallResult<'r> {
     array_of_parts(
         call,
-        parts(call.bytes(0)?, call.bytes(1)?, side).filter(|part| empty == Empty::Keep || !part.is_empty()),
+        split_ranges(call.bytes(0)?, call.bytes(1)?, side)
+            .filter(|part| empty == EmptyParts::Keep || !part.is_empty()),
     )
 }
 
-fn tokens<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn tokens<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let text = call.bytes(0)?;
-    let at_line_ends = call.has(2) && call.choice(2, &[("nocrlf", true)])?;
+    let at_line_ends = call.has_argument(2) && call.choice(2, &[("nocrlf", true)])?;
     let mut is_separator = [false; 256];
     call.bytes(1)?.iter().for_each(|byte| is_separator[usize::from(*byte)] = true);
     let separates = |at: &usize| match text.split_at(*at) {
         (_, []) => true,
         (_, [b'\r' | b'\n', ..]) if at_line_ends => true,
-        // CR LF is one character, which equals neither of its bytes.
+        // CR LF counts as one character, so neither CR nor LF as a separator matches it.
         (_, [b'\r', b'\n', ..]) | ([.., b'\r'], [b'\n', ..]) => false,
         (_, [byte, ..]) => is_separator[usize::from(*byte)],
     };
@@ -140,21 +143,21 @@ fn tokens<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
     array_of_parts(call, parts.filter(|part| !part.is_empty()))
 }
 
-fn find<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn find<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let (text, part) = (call.bytes(0)?, call.bytes(1)?);
     let start = match call.choice(2, &[("leading", Side::Leading), ("trailing", Side::Trailing)])? {
         Side::Trailing if !part.is_empty() => memmem::rfind(text, part),
         _ => memmem::find(text, part),
     };
-    Ok(call.part(start.unwrap_or(text.len())..text.len()))
+    Ok(call.substring(start.unwrap_or(text.len())..text.len()))
 }
 
-fn replace<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+fn replace<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let (text, old, new) = (call.bytes(0)?, call.bytes(1)?, call.bytes(2)?);
     let side =
         call.choice(3, &[("all", Side::Both), ("leading", Side::Leading), ("trailing", Side::Trailing)])?;
     let mut out = Vec::with_capacity(text.len());
-    for part in parts(text, old, side) {
+    for part in split_ranges(text, old, side) {
         if part.start > 0 {
             call.budget.check_bytes(out.len() + new.len())?;
             out.extend_from_slice(new);
@@ -164,8 +167,8 @@ fn replace<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
     Ok(out.into())
 }
 
-fn pad<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
-    let (text, filler) = (call.str(0)?, if call.has(3) { call.str(3)? } else { " " });
+fn pad<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let (text, filler) = (call.str(0)?, if call.has_argument(3) { call.str(3)? } else { " " });
     let missing = usize::try_from(call.int(1)?).unwrap_or(0).saturating_sub(text.graphemes(true).count());
     let before = call.choice(2, &[("trailing", 0), ("leading", missing), ("both", missing / 2)])?;
     call.budget.check_bytes(missing.saturating_mul(filler.len()))?;
@@ -173,11 +176,11 @@ fn pad<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
 }
 
 /// Returns the pattern that the compiler has prepared, or compiles the second argument.
-fn pattern<'c>(call: &mut Call<'_, 'c>) -> Result<Cow<'c, Pattern>, Fault> {
+fn compiled_pattern<'c>(call: &mut Call<'_, 'c>) -> Result<Cow<'c, Pattern>, Fault> {
     if let Some(pattern) = call.pattern {
         return Ok(Cow::Borrowed(pattern));
     }
-    let pattern = Pattern::new(&joined(call.value(1))?)?;
+    let pattern = Pattern::new(&flatten_to_text(call.value(1))?)?;
     call.budget.spend_steps(pattern.cost())?;
     Ok(Cow::Owned(pattern))
 }

@@ -1,41 +1,43 @@
-//! Sets of bytes. Letters are those of Latin-1, as in the tables that Erlang gives PCRE.
+//! Character classes of regular expressions, as sets of bytes. Letters are those of Latin-1, as in Erlang's PCRE tables.
 
 use std::ops::{BitOr, Not};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Class([u64; 4]);
+pub(super) struct ByteClass([u64; 4]);
 
-impl Class {
-    pub(super) fn of(bytes: impl IntoIterator<Item = u8>) -> Class {
+impl ByteClass {
+    pub(super) fn from_bytes(bytes: impl IntoIterator<Item = u8>) -> ByteClass {
         let mut words = [0; 4];
         bytes.into_iter().for_each(|byte| words[usize::from(byte / 64)] |= 1 << (byte % 64));
-        Class(words)
+        ByteClass(words)
     }
 
     #[inline]
-    pub(super) fn has(&self, byte: u8) -> bool {
+    pub(super) fn contains(&self, byte: u8) -> bool {
         self.0[usize::from(byte / 64)] & (1 << (byte % 64)) != 0
     }
 
-    pub(super) fn in_both_cases(self) -> Class {
-        Class::of((0..=255).filter(|byte| self.has(*byte) || self.has(other_case(*byte))))
+    pub(super) fn in_both_cases(self) -> ByteClass {
+        ByteClass::from_bytes(
+            (0..=255).filter(|byte| self.contains(*byte) || self.contains(other_case(*byte))),
+        )
     }
 
     /// Returns a class such as `\d`. An upper-case letter means the complement.
-    pub(super) fn of_escape(letter: u8) -> Option<Class> {
+    pub(super) fn from_escape(letter: u8) -> Option<ByteClass> {
         let class = match letter.to_ascii_lowercase() {
-            b'd' => Class::named(b"digit")?,
-            b's' => Class::named(b"space")?,
-            b'w' => Class::named(b"word")?,
-            b'h' => Class::of(*b"\t \xA0"),
-            b'v' => Class::of(*b"\n\x0B\x0C\r\x85"),
+            b'd' => ByteClass::from_name(b"digit")?,
+            b's' => ByteClass::from_name(b"space")?,
+            b'w' => ByteClass::from_name(b"word")?,
+            b'h' => ByteClass::from_bytes(*b"\t \xA0"),
+            b'v' => ByteClass::from_bytes(*b"\n\x0B\x0C\r\x85"),
             _ => return None,
         };
         Some(if letter.is_ascii_uppercase() { !class } else { class })
     }
 
     /// Returns a class of POSIX such as `[:alpha:]`, or a Unicode category such as `\p{L}`.
-    pub(super) fn named(name: &[u8]) -> Option<Class> {
+    pub(super) fn from_name(name: &[u8]) -> Option<ByteClass> {
         let test: fn(char) -> bool = match name {
             b"alpha" | b"L" => char::is_alphabetic,
             b"lower" | b"Ll" => char::is_lowercase,
@@ -54,23 +56,23 @@ impl Class {
             b"punct" => |it| it.is_ascii_punctuation() || (it >= '\u{A0}' && !it.is_alphabetic()),
             _ => return None,
         };
-        Some(Class::of((0..=255).filter(|byte| test(char::from(*byte)))))
+        Some(ByteClass::from_bytes((0..=255).filter(|byte| test(char::from(*byte)))))
     }
 }
 
-impl BitOr for Class {
-    type Output = Class;
+impl BitOr for ByteClass {
+    type Output = ByteClass;
 
-    fn bitor(self, other: Class) -> Class {
-        Class(std::array::from_fn(|index| self.0[index] | other.0[index]))
+    fn bitor(self, other: ByteClass) -> ByteClass {
+        ByteClass(std::array::from_fn(|index| self.0[index] | other.0[index]))
     }
 }
 
-impl Not for Class {
-    type Output = Class;
+impl Not for ByteClass {
+    type Output = ByteClass;
 
-    fn not(self) -> Class {
-        Class(self.0.map(Not::not))
+    fn not(self) -> ByteClass {
+        ByteClass(self.0.map(Not::not))
     }
 }
 

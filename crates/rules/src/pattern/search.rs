@@ -1,41 +1,41 @@
-//! Runs the instructions of a regular expression by backtracking, with a stack of its own.
+//! Runs the instructions of a regular expression by backtracking, with an explicit stack.
 //!
-//! A search that backtracks much begins to remember the forks that it has tried at each position. Without look-around and
-//! back-references its time is then linear in the text, also for a pattern such as `(a+)+b`.
+//! After many failures, a search starts to memoize the forks that it has tried at each position. Without look-around and
+//! back-references, its time is then linear in the length of the text, even for a pattern such as `(a+)+b`.
 
 use std::ops::Range;
 
 use smallvec::{SmallVec, smallvec};
 
 use super::class::{is_word, other_case};
-use super::compile::{Code, Instruction};
+use super::compile::{Bytecode, Instruction};
 use super::parse::{Anchor, Group};
 use crate::fault::{Budget, Fault};
 
 const UNSET: usize = usize::MAX;
-/// The least number of failures before forks are remembered.
+/// Minimum number of failed steps before the search starts to memoize the forks that it has tried.
 const FAILURES_MIN: usize = 256;
 
 pub(super) struct Search<'t> {
-    code: &'t Code,
+    code: &'t Bytecode,
     text: &'t [u8],
     registers: SmallVec<[usize; 16]>,
-    stack: SmallVec<[Undo; 32]>,
+    stack: SmallVec<[BacktrackEntry; 32]>,
     /// The previous match.
     last: Option<Range<usize>>,
     failures: usize,
-    /// A bit for each fork at each position, or nothing.
+    /// A bitmap of the forks already tried at each text position. It is empty until memoization starts.
     tried: Vec<u64>,
 }
 
 #[derive(Clone, Copy)]
-enum Undo {
+enum BacktrackEntry {
     Retry { instruction: u32, at: usize },
     Restore { register: u32, value: usize },
 }
 
 impl<'t> Search<'t> {
-    pub(super) fn new(code: &'t Code, text: &'t [u8]) -> Search<'t> {
+    pub(super) fn new(code: &'t Bytecode, text: &'t [u8]) -> Search<'t> {
         Search {
             code,
             text,
@@ -47,7 +47,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Finds the first match behind the previous one.
+    /// Finds the next match after the previous match.
     pub(super) fn next_match(&mut self, budget: &mut Budget) -> Result<Option<Range<usize>>, Fault> {
         budget.spend_steps(self.registers.len())?;
         self.registers.fill(UNSET);
@@ -56,7 +56,9 @@ impl<'t> Search<'t> {
         for start in self.last.as_ref().map_or(0, |last| last.end)..=self.text.len() {
             match &self.code.instructions[0] {
                 Instruction::Anchor(Anchor::Start) if start > 0 => break,
-                Instruction::Byte(class) if !self.text.get(start).is_some_and(|byte| class.has(*byte)) => {
+                Instruction::Byte(class)
+                    if !self.text.get(start).is_some_and(|byte| class.contains(*byte)) =>
+                {
                     continue;
                 }
                 _ => {}
@@ -75,7 +77,7 @@ impl<'t> Search<'t> {
         self.text.get(start..end)
     }
 
-    /// Returns the end of a match. After a failure the stack and the registers are as before.
+    /// Runs from instruction `entry`, and returns the end of the match. A failure restores the stack and the registers.
     fn run(&mut self, entry: usize, start: usize, budget: &mut Budget) -> Result<Option<usize>, Fault> {
         let (base, is_outermost) = (self.stack.len(), entry == 0);
         let (mut instruction, mut at) = (entry, start);
@@ -84,9 +86,9 @@ impl<'t> Search<'t> {
             let next = instruction + 1;
             let moved = match self.code.instructions[instruction] {
                 Instruction::Byte(ref class) => {
-                    self.text.get(at).is_some_and(|byte| class.has(*byte)).then_some((next, at + 1))
+                    self.text.get(at).is_some_and(|byte| class.contains(*byte)).then_some((next, at + 1))
                 }
-                Instruction::Anchor(anchor) => self.is_at(anchor, at).then_some((next, at)),
+                Instruction::Anchor(anchor) => self.anchor_matches(anchor, at).then_some((next, at)),
                 Instruction::Reference { group, ignores_case } => {
                     let same = |(a, b): (&u8, &u8)| a == b || (ignores_case && other_case(*a) == *b);
                     let wanted = self.group(group).filter(|wanted| wanted.len() <= self.text.len() - at);
@@ -95,16 +97,20 @@ impl<'t> Search<'t> {
                         .filter(|wanted| wanted.iter().zip(&self.text[at..]).all(same))
                         .map(|wanted| (next, at + wanted.len()))
                 }
-                Instruction::Fork { number, .. } if is_outermost && self.was_tried(number, at) => None,
+                Instruction::Fork { number, .. } if is_outermost && self.test_and_set_tried(number, at) => {
+                    None
+                }
                 Instruction::Fork { first, second, .. } => {
-                    budget.check_bytes(self.stack.len() * size_of::<Undo>())?;
-                    self.stack.push(Undo::Retry { instruction: second as u32, at });
+                    budget.check_bytes(self.stack.len() * size_of::<BacktrackEntry>())?;
+                    self.stack.push(BacktrackEntry::Retry { instruction: second as u32, at });
                     Some((first, at))
                 }
                 Instruction::Jump(to) => Some((to, at)),
                 Instruction::Save(register) => {
-                    self.stack
-                        .push(Undo::Restore { register: register as u32, value: self.registers[register] });
+                    self.stack.push(BacktrackEntry::Restore {
+                        register: register as u32,
+                        value: self.registers[register],
+                    });
                     self.registers[register] = at;
                     Some((next, at))
                 }
@@ -113,7 +119,7 @@ impl<'t> Search<'t> {
                 }
                 Instruction::Back(length) => at.checked_sub(length).map(|at| (next, at)),
                 Instruction::Inner { group, next: behind } => {
-                    self.inner(group, next, at, budget)?.map(|at| (behind, at))
+                    self.match_atomic_or_lookaround(group, next, at, budget)?.map(|at| (behind, at))
                 }
                 // The same empty match must not be found twice.
                 Instruction::Match if is_outermost && self.last == Some(start..at) => None,
@@ -127,8 +133,8 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Matches an atomic group or a look-around. Its captures stay, but it is never tried again.
-    fn inner(
+    /// Matches an atomic group or a look-around. The search keeps its captures, but never backtracks into it.
+    fn match_atomic_or_lookaround(
         &mut self,
         group: Group,
         entry: usize,
@@ -138,7 +144,7 @@ impl<'t> Search<'t> {
         let base = self.stack.len();
         let end = self.run(entry, at, budget)?;
         let captures: Vec<_> =
-            self.stack.drain(base..).filter(|undo| matches!(undo, Undo::Restore { .. })).collect();
+            self.stack.drain(base..).filter(|undo| matches!(undo, BacktrackEntry::Restore { .. })).collect();
         budget.spend_steps(captures.len())?;
         self.stack.extend(captures);
         Ok(if let Group::Look { is_negative, .. } = group {
@@ -151,14 +157,14 @@ impl<'t> Search<'t> {
     fn backtrack(&mut self, base: usize) -> Option<(usize, usize)> {
         while self.stack.len() > base {
             match self.stack.pop()? {
-                Undo::Retry { instruction, at } => return Some((instruction as usize, at)),
-                Undo::Restore { register, value } => self.registers[register as usize] = value,
+                BacktrackEntry::Retry { instruction, at } => return Some((instruction as usize, at)),
+                BacktrackEntry::Restore { register, value } => self.registers[register as usize] = value,
             }
         }
         None
     }
 
-    /// Allocates the bits when the failures have cost as much as they do.
+    /// Counts a failure. Allocates the memoization bitmap once the failures have cost as much as the bitmap will.
     fn count_failure(&mut self, budget: &Budget) -> Result<(), Fault> {
         self.failures += 1;
         let words = (self.code.forks * (self.text.len() + 1)).div_ceil(64);
@@ -169,13 +175,13 @@ impl<'t> Search<'t> {
         Ok(())
     }
 
-    fn was_tried(&mut self, fork: usize, at: usize) -> bool {
+    fn test_and_set_tried(&mut self, fork: usize, at: usize) -> bool {
         let bit = at * self.code.forks + fork;
         let mask = 1 << (bit % 64);
         self.tried.get_mut(bit / 64).is_some_and(|word| std::mem::replace(word, *word | mask) & mask != 0)
     }
 
-    fn is_at(&self, anchor: Anchor, at: usize) -> bool {
+    fn anchor_matches(&self, anchor: Anchor, at: usize) -> bool {
         let (before, after) = self.text.split_at(at);
         let is_boundary =
             || before.last().copied().is_some_and(is_word) != after.first().copied().is_some_and(is_word);

@@ -1,25 +1,25 @@
-//! Cuts a statement into tokens.
+//! Splits a statement into tokens.
 
 const KEYWORDS: [&str; 18] = [
     "SELECT", "FOREACH", "DO", "INCASE", "FROM", "WHERE", "AS", "CASE", "WHEN", "THEN", "ELSE", "END", "IF",
     "ELSIF", "AND", "OR", "NOT", "IN",
 ];
-/// A symbol comes before its prefixes.
+/// Operators and punctuation. A longer symbol such as `<=` must be listed before its prefix `<`.
 const SYMBOLS: [&str; 19] =
     ["=~", "~=", "!=", "<>", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "(", ")", "[", "]", ",", "."];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Token<'s> {
-    /// A symbol, or a keyword in its usual case.
+    /// A symbol, or a keyword in its canonical letter case.
     Fixed(&'static str),
-    /// A bare name, or the inside of double quotes.
+    /// An identifier, either bare or in double quotes. The quotes are removed.
     Name(&'s str),
-    /// The inside of single quotes.
+    /// A string literal, without its single quotes.
     Text(&'s str),
     Integer,
     Decimal,
     Range(i64, i64),
-    /// A character that begins no token, or a quote that is not closed. The parser reports it with its expectation.
+    /// A character that starts no token, or an unclosed quote. The parser reports it together with the expected token.
     Invalid,
     End,
 }
@@ -32,11 +32,11 @@ pub(super) struct Lexeme<'s> {
     pub text: &'s str,
 }
 
-/// Returns the tokens up to `End` or `Invalid`, which is the last one.
-pub(super) fn lexemes(sql: &str) -> Vec<Lexeme<'_>> {
+/// Splits a statement into tokens. The last token is always `End` or `Invalid`.
+pub(super) fn tokenize(sql: &str) -> Vec<Lexeme<'_>> {
     let blanks = [' ', '\t', '\r', '\n'];
     let sql = sql.trim_end_matches(blanks);
-    // A comment needs a line end, so `2--3` on the last line is a subtraction.
+    // A `--` comment must end with a newline, so `2--3` on the last line is a subtraction.
     let last_line = sql.rfind('\n').unwrap_or(0);
     let (mut lexemes, mut rest) = (Vec::new(), sql);
     loop {
@@ -46,7 +46,7 @@ pub(super) fn lexemes(sql: &str) -> Vec<Lexeme<'_>> {
             rest = rest.trim_start_matches(|it| it != '\n');
             continue;
         }
-        let (token, length) = token(rest);
+        let (token, length) = first_token(rest);
         lexemes.push(Lexeme { token, at, text: &rest[..length] });
         if matches!(token, Token::End | Token::Invalid) {
             return lexemes;
@@ -56,22 +56,22 @@ pub(super) fn lexemes(sql: &str) -> Vec<Lexeme<'_>> {
 }
 
 /// Returns the first token and its length.
-fn token(text: &str) -> (Token<'_>, usize) {
+fn first_token(text: &str) -> (Token<'_>, usize) {
     let Some(first) = text.chars().next() else { return (Token::End, 0) };
     let symbol =
         || SYMBOLS.into_iter().find(|it| text.starts_with(it)).map(|it| (Token::Fixed(it), it.len()));
     let found = match first {
-        '\'' => quoted(text, first).map(|all| (Token::Text(all.trim_matches(first)), all.len())),
-        '"' => quoted(text, first).map(|all| (Token::Name(all.trim_matches(first)), all.len())),
-        'a'..='z' | 'A'..='Z' => Some(word(text)),
+        '\'' => quoted_prefix(text, first).map(|all| (Token::Text(all.trim_matches(first)), all.len())),
+        '"' => quoted_prefix(text, first).map(|all| (Token::Name(all.trim_matches(first)), all.len())),
+        'a'..='z' | 'A'..='Z' => Some(lex_name_or_keyword(text)),
         '0'..='9' => Some(number(text)),
         _ => range(text).or_else(symbol),
     };
     found.unwrap_or((Token::Invalid, first.len_utf8()))
 }
 
-/// Returns a text with its quotes. A doubled quote does not end it.
-fn quoted(text: &str, quote: char) -> Option<&str> {
+/// Returns the quoted string at the start of `text`, including its quotes. A doubled quote does not end the string.
+fn quoted_prefix(text: &str, quote: char) -> Option<&str> {
     let mut end = 0;
     while text[end..].starts_with(quote) {
         end += text[end + 1..].find(quote)? + 2;
@@ -79,7 +79,7 @@ fn quoted(text: &str, quote: char) -> Option<&str> {
     Some(&text[..end])
 }
 
-fn word(text: &str) -> (Token<'_>, usize) {
+fn lex_name_or_keyword(text: &str) -> (Token<'_>, usize) {
     let length = text.bytes().take_while(|it| it.is_ascii_alphanumeric() || b"_$@~".contains(it)).count();
     let token = match &text[..length] {
         "div" => Token::Fixed("div"),
@@ -96,18 +96,18 @@ fn number(text: &str) -> (Token<'_>, usize) {
     let Some(rest) = rest.strip_prefix('.').and_then(skip_digits) else {
         return (Token::Integer, text.len() - rest.len());
     };
-    let rest = rest.strip_prefix(['e', 'E']).and_then(signed).map_or(rest, |(_, rest)| rest);
+    let rest = rest.strip_prefix(['e', 'E']).and_then(parse_signed_integer).map_or(rest, |(_, rest)| rest);
     (Token::Decimal, text.len() - rest.len())
 }
 
-/// Reads `[1..5]`, which has no blanks.
+/// Reads a range such as `[1..5]`, which must not contain white space.
 fn range(text: &str) -> Option<(Token<'_>, usize)> {
-    let (first, rest) = signed(text.strip_prefix('[')?)?;
-    let (last, rest) = signed(rest.strip_prefix("..")?)?;
+    let (first, rest) = parse_signed_integer(text.strip_prefix('[')?)?;
+    let (last, rest) = parse_signed_integer(rest.strip_prefix("..")?)?;
     Some((Token::Range(first, last), text.len() - rest.strip_prefix(']')?.len()))
 }
 
-fn signed(text: &str) -> Option<(i64, &str)> {
+fn parse_signed_integer(text: &str) -> Option<(i64, &str)> {
     let rest = skip_digits(text.strip_prefix(['+', '-']).unwrap_or(text))?;
     Some((text[..text.len() - rest.len()].parse().ok()?, rest))
 }

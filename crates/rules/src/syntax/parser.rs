@@ -1,16 +1,17 @@
 //! Recursive descent for clauses, and a Pratt parser for expressions.
 
-use super::lexer::{Lexeme, Token, lexemes};
+use super::lexer::{Lexeme, Token, tokenize};
 use super::{
-    Case, Each, FIELDS_MAX, Field, Kind, NESTING_MAX, Node, Path, Query, SQL_BYTES_MAX, Segment, SyntaxError,
+    Case, ExprKind, ExprNode, FIELDS_MAX, Field, ForeachClauses, NESTING_MAX, Path, Query, SQL_BYTES_MAX,
+    Segment, SyntaxError,
 };
 use crate::operator::{Arithmetic, Comparison};
-use crate::path::Step;
+use crate::path::PathSegment;
 use crate::value::number;
 
-type Parsed<T> = Result<T, SyntaxError>;
+type ParseResult<T> = Result<T, SyntaxError>;
 
-pub(crate) fn parse(sql: &str) -> Parsed<Query<'_>> {
+pub(crate) fn parse(sql: &str) -> ParseResult<Query<'_>> {
     if sql.len() > SQL_BYTES_MAX {
         return Err(SyntaxError::new(
             sql,
@@ -18,12 +19,12 @@ pub(crate) fn parse(sql: &str) -> Parsed<Query<'_>> {
             format!("expected a statement of at most {SQL_BYTES_MAX} bytes"),
         ));
     }
-    Parser { sql, lexemes: lexemes(sql), next: 0, depth: 0 }.query()
+    Parser { sql, lexemes: tokenize(sql), next: 0, depth: 0 }.query()
 }
 
-/// Binding powers, from weak to strong.
+/// Operator precedence levels, from lowest to highest.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum Power {
+enum Precedence {
     Or,
     And,
     Compare,
@@ -32,28 +33,28 @@ enum Power {
     Sign,
 }
 
-/// The place of an expression decides which forms it may have.
+/// The position of an expression in a statement, which decides the forms that the expression may have.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
-    /// Brackets hold only arithmetic.
+enum ExprPosition {
+    /// A field or an operand. Parentheses may contain only arithmetic here.
     Value,
-    /// Comparisons and `CASE` are operands like any other.
+    /// A function argument. Comparisons and `CASE` are allowed as operands here.
     Argument,
-    /// `AND`, `OR`, `NOT` and `IN` exist.
+    /// A condition. `AND`, `OR`, `NOT` and `IN` are allowed here.
     Condition,
 }
 
-impl Place {
-    /// The place of the operands of arithmetic and comparisons.
-    fn of_operands(self) -> Place {
-        if self == Place::Condition { Place::Value } else { self }
+impl ExprPosition {
+    /// The position that applies to the operands of arithmetic and comparisons inside this expression.
+    fn for_operands(self) -> ExprPosition {
+        if self == ExprPosition::Condition { ExprPosition::Value } else { self }
     }
 
-    fn power_in_brackets(self) -> Power {
+    fn precedence_in_parentheses(self) -> Precedence {
         match self {
-            Place::Value => Power::Sum,
-            Place::Argument => Power::Compare,
-            Place::Condition => Power::Or,
+            ExprPosition::Value => Precedence::Sum,
+            ExprPosition::Argument => Precedence::Compare,
+            ExprPosition::Condition => Precedence::Or,
         }
     }
 }
@@ -69,25 +70,29 @@ enum Infix {
 }
 
 impl Infix {
-    fn of(token: Token, place: Place) -> Option<Infix> {
+    fn from_token(token: Token, place: ExprPosition) -> Option<Infix> {
         let Token::Fixed(symbol) = token else { return None };
         match (symbol, place) {
-            ("OR", Place::Condition) => Some(Infix::Or),
-            ("AND", Place::Condition) => Some(Infix::And),
-            ("IN", Place::Condition) => Some(Infix::In),
-            ("NOT", Place::Condition) => Some(Infix::NotIn),
-            _ => Comparison::of(symbol).map(Infix::Compare).or(Arithmetic::of(symbol).map(Infix::Arithmetic)),
+            ("OR", ExprPosition::Condition) => Some(Infix::Or),
+            ("AND", ExprPosition::Condition) => Some(Infix::And),
+            ("IN", ExprPosition::Condition) => Some(Infix::In),
+            ("NOT", ExprPosition::Condition) => Some(Infix::NotIn),
+            _ => Comparison::from_symbol(symbol)
+                .map(Infix::Compare)
+                .or(Arithmetic::from_symbol(symbol).map(Infix::Arithmetic)),
         }
     }
 
-    /// Returns the power of the operator, and the least power within its right operand.
-    fn powers(self) -> (Power, Power) {
+    /// Returns the precedence of the operator, and the minimum precedence inside its right operand.
+    fn precedences(self) -> (Precedence, Precedence) {
         match self {
-            Infix::Or => (Power::Or, Power::And),
-            Infix::And => (Power::And, Power::Compare),
-            Infix::In | Infix::NotIn | Infix::Compare(_) => (Power::Compare, Power::Sum),
-            Infix::Arithmetic(Arithmetic::Add | Arithmetic::Subtract) => (Power::Sum, Power::Product),
-            Infix::Arithmetic(_) => (Power::Product, Power::Sign),
+            Infix::Or => (Precedence::Or, Precedence::And),
+            Infix::And => (Precedence::And, Precedence::Compare),
+            Infix::In | Infix::NotIn | Infix::Compare(_) => (Precedence::Compare, Precedence::Sum),
+            Infix::Arithmetic(Arithmetic::Add | Arithmetic::Subtract) => {
+                (Precedence::Sum, Precedence::Product)
+            }
+            Infix::Arithmetic(_) => (Precedence::Product, Precedence::Sign),
         }
     }
 }
@@ -95,19 +100,19 @@ impl Infix {
 struct Parser<'s> {
     sql: &'s str,
     lexemes: Vec<Lexeme<'s>>,
-    /// No rule accepts the last lexeme, so this index is always valid.
+    /// The index of the next lexeme. No grammar rule consumes the last lexeme, so the index is always valid.
     next: usize,
     depth: usize,
 }
 
 impl<'s> Parser<'s> {
-    fn query(&mut self) -> Parsed<Query<'s>> {
+    fn query(&mut self) -> ParseResult<Query<'s>> {
         let is_foreach = self.accept("FOREACH");
         if !is_foreach {
             self.expect("SELECT", "SELECT or FOREACH")?;
         }
         let fields = self.fields()?;
-        let each = is_foreach.then(|| self.each()).transpose()?;
+        let each = is_foreach.then(|| self.parse_foreach_clauses()).transpose()?;
         let expected = match &each {
             None => "a comma or FROM",
             Some(each) if each.condition.is_some() => "AND, OR or FROM",
@@ -115,149 +120,153 @@ impl<'s> Parser<'s> {
             Some(_) => "a comma, INCASE or FROM",
         };
         self.expect("FROM", expected)?;
-        let topics = self.list(Parser::topic)?;
-        let condition = self.optional("WHERE", Parser::condition)?;
+        let topics = self.comma_separated(Parser::topic)?;
+        let condition = self.optional_clause("WHERE", Parser::condition)?;
         match (self.peek().token, &condition) {
             (Token::End, _) => Ok(Query { fields, each, topics, condition }),
-            (_, Some(_)) => Err(self.expected("AND, OR or the end")),
-            (_, None) => Err(self.expected("a comma, WHERE or the end")),
+            (_, Some(_)) => Err(self.unexpected_token_error("AND, OR or the end")),
+            (_, None) => Err(self.unexpected_token_error("a comma, WHERE or the end")),
         }
     }
 
-    fn each(&mut self) -> Parsed<Each<'s>> {
-        let fields = self.optional("DO", Parser::fields)?.unwrap_or_default();
-        Ok(Each { fields, condition: self.optional("INCASE", Parser::condition)? })
+    fn parse_foreach_clauses(&mut self) -> ParseResult<ForeachClauses<'s>> {
+        let fields = self.optional_clause("DO", Parser::fields)?.unwrap_or_default();
+        Ok(ForeachClauses { fields, condition: self.optional_clause("INCASE", Parser::condition)? })
     }
 
-    fn topic(&mut self) -> Parsed<(usize, &'s str)> {
+    fn topic(&mut self) -> ParseResult<(usize, &'s str)> {
         let (Token::Name(topic) | Token::Text(topic)) = self.peek().token else {
-            return Err(self.expected("a topic in quotes"));
+            return Err(self.unexpected_token_error("a topic in quotes"));
         };
         Ok((self.advance().at, topic))
     }
 
-    fn fields(&mut self) -> Parsed<Vec<Field<'s>>> {
-        let fields = self.list(Parser::field)?;
-        if fields.len() > FIELDS_MAX { Err(self.too_many(FIELDS_MAX, "fields")) } else { Ok(fields) }
+    fn fields(&mut self) -> ParseResult<Vec<Field<'s>>> {
+        let fields = self.comma_separated(Parser::field)?;
+        if fields.len() > FIELDS_MAX { Err(self.limit_error(FIELDS_MAX, "fields")) } else { Ok(fields) }
     }
 
-    fn field(&mut self) -> Parsed<Field<'s>> {
+    fn field(&mut self) -> ParseResult<Field<'s>> {
         if let Token::Fixed("*") | Token::Name("*") = self.peek().token {
             return Ok(Field::Star { at: self.advance().at });
         }
         let brackets = self.lexemes[self.next..].iter().take_while(|it| it.text == "(").count();
         let node = if self.lexemes[self.next + brackets].token == Token::Fixed("CASE") {
             self.next += brackets;
-            let case = self.operand(Place::Argument)?;
+            let case = self.operand(ExprPosition::Argument)?;
             (0..brackets).try_for_each(|_| self.expect(")", "`)`"))?;
             case
         } else {
             self.value()?
         };
         let has_alias = self.accept("AS")
-            || (matches!(self.peek().token, Token::Name(_)) && !matches!(node.kind, Kind::Compare(..)));
+            || (matches!(self.peek().token, Token::Name(_)) && !matches!(node.kind, ExprKind::Compare(..)));
         Ok(Field::Value { node, alias: has_alias.then(|| self.path("a name")).transpose()? })
     }
 
-    fn condition(&mut self) -> Parsed<Node<'s>> {
-        self.expression(Power::Or, Place::Condition)
+    fn condition(&mut self) -> ParseResult<ExprNode<'s>> {
+        self.expression(Precedence::Or, ExprPosition::Condition)
     }
 
-    fn value(&mut self) -> Parsed<Node<'s>> {
-        self.expression(Power::Compare, Place::Value)
+    fn value(&mut self) -> ParseResult<ExprNode<'s>> {
+        self.expression(Precedence::Compare, ExprPosition::Value)
     }
 
-    fn expression(&mut self, power_min: Power, place: Place) -> Parsed<Node<'s>> {
-        let mut left = self.nested(|parser| parser.operand(place))?;
-        // Only AND and OR can follow a truth value.
-        let mut is_truth =
-            place == Place::Condition && (left.is_logical() || matches!(left.kind, Kind::Compare(..)));
-        while let Some(infix) = Infix::of(self.peek().token, place) {
-            let (power, _) = infix.powers();
-            if power < power_min || (is_truth && power >= Power::Compare) {
+    fn expression(&mut self, power_min: Precedence, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
+        let mut left = self.with_depth_limit(|parser| parser.operand(place))?;
+        // Only `AND` and `OR` can follow a boolean expression.
+        let mut is_truth = place == ExprPosition::Condition
+            && (left.is_logical() || matches!(left.kind, ExprKind::Compare(..)));
+        while let Some(infix) = Infix::from_token(self.peek().token, place) {
+            let (power, _) = infix.precedences();
+            if power < power_min || (is_truth && power >= Precedence::Compare) {
                 break;
             }
             self.advance();
-            left = Node { at: left.at, kind: self.nested(|parser| parser.infix(left, infix, place))? };
-            is_truth = power <= Power::Compare;
+            left = ExprNode {
+                at: left.at,
+                kind: self.with_depth_limit(|parser| parser.infix(left, infix, place))?,
+            };
+            is_truth = power <= Precedence::Compare;
         }
         Ok(left)
     }
 
-    fn infix(&mut self, left: Node<'s>, infix: Infix, place: Place) -> Parsed<Kind<'s>> {
-        let (_, power) = infix.powers();
+    fn infix(&mut self, left: ExprNode<'s>, infix: Infix, place: ExprPosition) -> ParseResult<ExprKind<'s>> {
+        let (_, power) = infix.precedences();
         Ok(match infix {
             Infix::Or => {
-                let mut terms = if let Kind::Or(terms) = left.kind { terms } else { vec![left] };
+                let mut terms = if let ExprKind::Or(terms) = left.kind { terms } else { vec![left] };
                 terms.push(self.expression(power, place)?);
-                Kind::Or(terms)
+                ExprKind::Or(terms)
             }
             Infix::And => {
-                let mut terms = if let Kind::And(terms) = left.kind { terms } else { vec![left] };
+                let mut terms = if let ExprKind::And(terms) = left.kind { terms } else { vec![left] };
                 terms.push(self.expression(power, place)?);
-                Kind::And(terms)
+                ExprKind::And(terms)
             }
             Infix::In => {
                 self.expect("(", "`(`")?;
-                let values = self.list(Parser::value)?;
+                let values = self.comma_separated(Parser::value)?;
                 self.expect(")", "a comma or `)`")?;
-                Kind::In(left.into(), values)
+                ExprKind::In(left.into(), values)
             }
             Infix::NotIn => {
                 self.expect("IN", "IN")?;
-                Kind::Not(Node { at: left.at, kind: self.infix(left, Infix::In, place)? }.into())
+                ExprKind::Not(ExprNode { at: left.at, kind: self.infix(left, Infix::In, place)? }.into())
             }
             Infix::Compare(operator) => {
-                Kind::Compare(operator, [left, self.expression(power, place.of_operands())?].into())
+                ExprKind::Compare(operator, [left, self.expression(power, place.for_operands())?].into())
             }
             Infix::Arithmetic(operator) => {
-                let (first, mut rest) = if let Kind::Arithmetic(first, rest) = left.kind {
+                let (first, mut rest) = if let ExprKind::Arithmetic(first, rest) = left.kind {
                     (first, rest)
                 } else {
                     (left.into(), Vec::new())
                 };
-                rest.push((operator, self.expression(power, place.of_operands())?));
-                Kind::Arithmetic(first, rest)
+                rest.push((operator, self.expression(power, place.for_operands())?));
+                ExprKind::Arithmetic(first, rest)
             }
         })
     }
 
-    fn operand(&mut self, place: Place) -> Parsed<Node<'s>> {
+    fn operand(&mut self, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
         let at = self.peek().at;
         let kind = if self.accept("(") {
-            let inner = self.expression(place.power_in_brackets(), place)?;
+            let inner = self.expression(place.precedence_in_parentheses(), place)?;
             return self.expect(")", "`)`").map(|()| inner);
         } else if self.accept("+") {
-            return self.expression(Power::Sign, place.of_operands());
+            return self.expression(Precedence::Sign, place.for_operands());
         } else if self.accept("-") {
-            Kind::Negate(self.expression(Power::Sign, place.of_operands())?.into())
-        } else if place == Place::Condition && self.accept("NOT") {
-            Kind::Not(self.expression(Power::Compare, place)?.into())
-        } else if place == Place::Argument && self.accept("CASE") {
+            ExprKind::Negate(self.expression(Precedence::Sign, place.for_operands())?.into())
+        } else if place == ExprPosition::Condition && self.accept("NOT") {
+            ExprKind::Not(self.expression(Precedence::Compare, place)?.into())
+        } else if place == ExprPosition::Argument && self.accept("CASE") {
             self.case()?
         } else {
-            let element = self.element("an expression")?;
+            let element = self.parse_array_element("an expression")?;
             let name = self.sql[at..self.peek().at].trim_end();
             match element.kind {
-                Kind::Path(path) if self.accept("(") => {
+                ExprKind::Path(path) if self.accept("(") => {
                     self.call(if path.segments.is_empty() { path.name } else { name })?
                 }
                 other => other,
             }
         };
-        Ok(Node { at, kind })
+        Ok(ExprNode { at, kind })
     }
 
-    fn call(&mut self, name: &'s str) -> Parsed<Kind<'s>> {
+    fn call(&mut self, name: &'s str) -> ParseResult<ExprKind<'s>> {
         let mut arguments = Vec::new();
         if !self.accept(")") {
-            arguments = self.list(|parser| parser.expression(Power::Compare, Place::Argument))?;
+            arguments = self
+                .comma_separated(|parser| parser.expression(Precedence::Compare, ExprPosition::Argument))?;
             self.expect(")", "a comma or `)`")?;
         }
-        Ok(Kind::Call(name, arguments))
+        Ok(ExprKind::Call(name, arguments))
     }
 
-    fn case(&mut self) -> Parsed<Kind<'s>> {
+    fn case(&mut self) -> ParseResult<ExprKind<'s>> {
         let subject = (self.peek().token != Token::Fixed("WHEN")).then(|| self.value()).transpose()?;
         self.expect("WHEN", "WHEN")?;
         let mut branches = Vec::new();
@@ -266,89 +275,94 @@ impl<'s> Parser<'s> {
             self.expect("THEN", "THEN")?;
             branches.push((when, self.value()?));
         }
-        let otherwise = self.optional("ELSE", Parser::value)?;
+        let otherwise = self.optional_clause("ELSE", Parser::value)?;
         self.expect("END", if otherwise.is_some() { "END" } else { "WHEN, ELSE or END" })?;
-        Ok(Kind::Case(Case { subject, branches, otherwise }.into()))
+        Ok(ExprKind::Case(Case { subject, branches, otherwise }.into()))
     }
 
     /// Reads one of the forms that an array can hold: a constant, a path or an array.
-    fn element(&mut self, expected: &str) -> Parsed<Node<'s>> {
+    fn parse_array_element(&mut self, expected: &str) -> ParseResult<ExprNode<'s>> {
         let Lexeme { token, at, text } = self.peek();
         let kind = match token {
-            Token::Text(text) => Kind::Constant(text.to_owned().into()),
-            Token::Integer | Token::Decimal => Kind::Constant(
-                number::parse_literal(text.as_bytes()).map_err(|_| self.expected("a smaller number"))?,
+            Token::Text(text) => ExprKind::Constant(text.to_owned().into()),
+            Token::Integer | Token::Decimal => ExprKind::Constant(
+                number::parse_literal(text.as_bytes())
+                    .map_err(|_| self.unexpected_token_error("a smaller number"))?,
             ),
-            Token::Name(_) if matches!(text, "true" | "false") => Kind::Constant((text == "true").into()),
-            Token::Range(first, last) => Kind::Range(first, last),
-            Token::Fixed("[") => return Ok(Node { at, kind: self.nested(Parser::array)? }),
+            Token::Name(_) if matches!(text, "true" | "false") => ExprKind::Constant((text == "true").into()),
+            Token::Range(first, last) => ExprKind::Range(first, last),
+            Token::Fixed("[") => return Ok(ExprNode { at, kind: self.with_depth_limit(Parser::array)? }),
             _ => match (self.path(expected)?, self.peek().token) {
-                (path, Token::Range(first, last)) => Kind::Slice(path, first, last),
-                (path, _) => return Ok(Node { at, kind: Kind::Path(path) }),
+                (path, Token::Range(first, last)) => ExprKind::Slice(path, first, last),
+                (path, _) => return Ok(ExprNode { at, kind: ExprKind::Path(path) }),
             },
         };
         self.advance();
-        Ok(Node { at, kind })
+        Ok(ExprNode { at, kind })
     }
 
-    fn array(&mut self) -> Parsed<Kind<'s>> {
+    fn array(&mut self) -> ParseResult<ExprKind<'s>> {
         self.advance();
         let mut items = Vec::new();
         while !self.accept("]") {
-            items.push(self.element("a column, a constant without a sign or `]`")?);
+            items.push(self.parse_array_element("a column, a constant without a sign or `]`")?);
             if self.peek().text != "]" {
                 self.expect(",", "a comma or `]`")?;
             }
         }
-        Ok(Kind::Array(items))
+        Ok(ExprKind::Array(items))
     }
 
-    fn path(&mut self, expected: &str) -> Parsed<Path<'s>> {
-        let Token::Name(name) = self.peek().token else { return Err(self.expected(expected)) };
+    fn path(&mut self, expected: &str) -> ParseResult<Path<'s>> {
+        let Token::Name(name) = self.peek().token else { return Err(self.unexpected_token_error(expected)) };
         self.advance();
         let mut segments = Vec::new();
         while segments.len() <= NESTING_MAX {
             if self.accept(".") {
                 segments.push(self.key()?);
             } else if self.accept("[") {
-                segments.push(self.nested(Parser::index)?);
+                segments.push(self.with_depth_limit(Parser::index)?);
                 self.expect("]", "`]`")?;
             } else {
                 return Ok(Path { name, segments });
             }
         }
-        Err(self.too_many(NESTING_MAX, "keys and indices in a path"))
+        Err(self.limit_error(NESTING_MAX, "keys and indices in a path"))
     }
 
-    fn key(&mut self) -> Parsed<Segment<'s>> {
+    fn key(&mut self) -> ParseResult<Segment<'s>> {
         let key = match self.peek().token {
             Token::Name(key) | Token::Text(key) => key,
             Token::Integer => self.peek().text,
-            _ => return Err(self.expected("a key (in quotes, if it is a keyword or has special characters)")),
+            _ => {
+                return Err(self.unexpected_token_error(
+                    "a key (in quotes, if it is a keyword or has special characters)",
+                ));
+            }
         };
         self.advance();
-        Ok(Segment::Fixed(Step::Key(key.as_bytes().to_vec().into())))
+        Ok(Segment::Fixed(PathSegment::Key(key.as_bytes().to_vec().into())))
     }
 
-    fn index(&mut self) -> Parsed<Segment<'s>> {
+    fn index(&mut self) -> ParseResult<Segment<'s>> {
         let is_negative = self.accept("-");
         let has_sign = is_negative || self.accept("+");
         if self.peek().token != Token::Integer {
             return if has_sign {
-                Err(self.expected("an integer"))
+                Err(self.unexpected_token_error("an integer"))
             } else {
                 self.path("an integer or a name").map(Segment::Variable)
             };
         }
         Ok(Segment::Fixed(match (self.advance().text.parse().unwrap_or(i64::MAX), is_negative) {
-            (0, false) => Step::Front,
-            (0, true) => Step::Back,
-            (index, false) => Step::Index(index),
-            (index, true) => Step::Index(-index),
+            (0, false) => PathSegment::Front,
+            (0, true) => PathSegment::Back,
+            (index, false) => PathSegment::Index(index),
+            (index, true) => PathSegment::Index(-index),
         }))
     }
 
-    fn list<T>(&mut self, item: fn(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
+    fn comma_separated<T>(&mut self, item: fn(&mut Self) -> ParseResult<T>) -> ParseResult<Vec<T>> {
         let mut items = Vec::new();
         while items.is_empty() || self.accept(",") {
             items.push(item(self)?);
@@ -356,17 +370,17 @@ impl<'s> Parser<'s> {
         Ok(items)
     }
 
-    fn optional<T>(
+    fn optional_clause<T>(
         &mut self,
         keyword: &'static str,
-        clause: fn(&mut Self) -> Parsed<T>,
-    ) -> Parsed<Option<T>> {
+        clause: fn(&mut Self) -> ParseResult<T>,
+    ) -> ParseResult<Option<T>> {
         self.accept(keyword).then(|| clause(self)).transpose()
     }
 
-    fn nested<T>(&mut self, part: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
+    fn with_depth_limit<T>(&mut self, part: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
         if self.depth == NESTING_MAX {
-            return Err(self.too_many(NESTING_MAX, "levels of nesting"));
+            return Err(self.limit_error(NESTING_MAX, "levels of nesting"));
         }
         self.depth += 1;
         let parsed = part(self);
@@ -389,15 +403,15 @@ impl<'s> Parser<'s> {
         is_next
     }
 
-    fn expect(&mut self, symbol: &'static str, expected: &str) -> Parsed<()> {
-        if self.accept(symbol) { Ok(()) } else { Err(self.expected(expected)) }
+    fn expect(&mut self, symbol: &'static str, expected: &str) -> ParseResult<()> {
+        if self.accept(symbol) { Ok(()) } else { Err(self.unexpected_token_error(expected)) }
     }
 
-    fn too_many(&self, limit: usize, things: &str) -> SyntaxError {
+    fn limit_error(&self, limit: usize, things: &str) -> SyntaxError {
         SyntaxError::new(self.sql, self.peek().at, format!("expected at most {limit} {things}"))
     }
 
-    fn expected(&self, expected: &str) -> SyntaxError {
+    fn unexpected_token_error(&self, expected: &str) -> SyntaxError {
         let Lexeme { at, text, .. } = self.peek();
         let found = match text {
             "" => "the end".to_owned(),

@@ -25,11 +25,11 @@ impl Host for TestHost {
         7200
     }
 
-    fn node(&self) -> &str {
+    fn node_name(&self) -> &str {
         "emqx@127.0.0.1"
     }
 
-    fn memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
         access(&mut self.0[scope as usize]);
     }
 }

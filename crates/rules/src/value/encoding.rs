@@ -1,6 +1,7 @@
-//! A lossless binary form of values, for results that wait on disk.
+//! A lossless binary encoding of values, for rule results that are buffered on disk.
 //!
-//! The first byte is the number of the format. A value is a tag and its contents. Numbers are little-endian, and lengths have 4 bytes.
+//! The first byte is the format version. Each value is a tag and its contents. Numbers are little-endian; lengths have 4
+//! bytes.
 
 use num_bigint::BigInt;
 
@@ -10,17 +11,17 @@ use crate::fault::DEPTH_MAX;
 const FORMAT: u8 = 1;
 
 impl<'a> Value<'a> {
-    /// Appends the binary form.
+    /// Appends the binary encoding of the value to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(FORMAT);
         write(self, out);
     }
 
-    /// Reads the bytes of one call of `encode`. Returns `None` for any other bytes.
+    /// Decodes exactly one value that `encode` has written. Returns `None` for any other bytes.
     pub fn decode(bytes: &'a [u8]) -> Option<Value<'a>> {
         let mut reader = Reader(bytes.strip_prefix(&[FORMAT])?);
-        // A result is one level around its fields.
-        reader.value(DEPTH_MAX + 1).filter(|_| reader.0.is_empty())
+        // The result object adds one nesting level around its fields.
+        reader.read_value(DEPTH_MAX + 1).filter(|_| reader.0.is_empty())
     }
 }
 
@@ -62,43 +63,45 @@ fn write_bytes(tag: &[u8], bytes: &[u8], out: &mut Vec<u8>) {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn value(&mut self, depth: usize) -> Option<Value<'a>> {
+    fn read_value(&mut self, depth: usize) -> Option<Value<'a>> {
         Some(match self.0.split_off_first()? {
             b'?' => Value::Missing,
             b'n' => Value::Null,
             b't' => Value::Bool(true),
             b'f' => Value::Bool(false),
-            b'i' => Value::Int(i64::from_le_bytes(self.fixed()?)),
-            b'.' => number::float(f64::from_le_bytes(self.fixed()?)).ok()?,
-            b'd' => Value::Date(i64::from_le_bytes(self.fixed()?)),
-            b'I' => number::integer(BigInt::from_signed_bytes_le(self.bytes()?)).ok()?,
-            b's' => self.bytes()?.into(),
-            b'b' => match (self.fixed()?, self.bytes()?) {
+            b'i' => Value::Int(i64::from_le_bytes(self.read_array()?)),
+            b'.' => number::checked_float(f64::from_le_bytes(self.read_array()?)).ok()?,
+            b'd' => Value::Date(i64::from_le_bytes(self.read_array()?)),
+            b'I' => {
+                number::checked_integer(BigInt::from_signed_bytes_le(self.read_length_prefixed()?)).ok()?
+            }
+            b's' => self.read_length_prefixed()?.into(),
+            b'b' => match (self.read_array()?, self.read_length_prefixed()?) {
                 ([unused @ 1..8], bytes @ [_, ..]) => Value::Bits(bytes.into(), unused),
                 _ => return None,
             },
-            b'[' if depth > 0 => {
-                Value::Array((0..self.length()?).map(|_| self.value(depth - 1)).collect::<Option<_>>()?)
-            }
+            b'[' if depth > 0 => Value::Array(
+                (0..self.read_length()?).map(|_| self.read_value(depth - 1)).collect::<Option<_>>()?,
+            ),
             b'{' if depth > 0 => {
-                let members =
-                    (0..self.length()?).map(|_| Some((self.bytes()?.into(), self.value(depth - 1)?)));
+                let members = (0..self.read_length()?)
+                    .map(|_| Some((self.read_length_prefixed()?.into(), self.read_value(depth - 1)?)));
                 Value::Object(members.collect::<Option<_>>()?)
             }
             _ => return None,
         })
     }
 
-    fn fixed<const N: usize>(&mut self) -> Option<[u8; N]> {
+    fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.0.split_off(..N)?.try_into().ok()
     }
 
-    fn length(&mut self) -> Option<usize> {
-        Some(u32::from_le_bytes(self.fixed()?) as usize)
+    fn read_length(&mut self) -> Option<usize> {
+        Some(u32::from_le_bytes(self.read_array()?) as usize)
     }
 
-    fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = self.length()?;
+    fn read_length_prefixed(&mut self) -> Option<&'a [u8]> {
+        let length = self.read_length()?;
         self.0.split_off(..length)
     }
 }

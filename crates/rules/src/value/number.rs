@@ -1,4 +1,4 @@
-//! Making and reading numbers. Integers do not overflow, and decimals are always finite.
+//! Creating and parsing numbers. Integers do not overflow, and decimals are always finite.
 
 use num_bigint::BigInt;
 use num_traits::{FromPrimitive, ToPrimitive};
@@ -6,7 +6,7 @@ use num_traits::{FromPrimitive, ToPrimitive};
 use super::Value;
 use crate::fault::Fault;
 
-/// Maximum size of an integer. The time for multiplying and printing grows faster than the size.
+/// Maximum size of an integer in bits. The time to multiply or print an integer grows faster than its size.
 pub(crate) const INTEGER_BITS_MAX: usize = 16_384;
 
 impl Value<'_> {
@@ -23,24 +23,24 @@ impl Value<'_> {
             Value::Int(it) => Ok(*it as f64),
             Value::Float(it) => Ok(*it),
             Value::BigInt(it) => it.to_f64().filter(|it| it.is_finite()).ok_or_else(not_finite),
-            other => Err(other.is_not("a number")),
+            other => Err(other.type_error("a number")),
         }
     }
 
-    pub(crate) fn to_big(&self) -> Result<BigInt, Fault> {
+    pub(crate) fn to_big_int(&self) -> Result<BigInt, Fault> {
         match self {
             Value::Int(it) => Ok((*it).into()),
             Value::BigInt(it) => Ok((**it).clone()),
-            other => Err(other.is_not("an integer")),
+            other => Err(other.type_error("an integer")),
         }
     }
 }
 
-pub(crate) fn float(number: f64) -> Result<Value<'static>, Fault> {
+pub(crate) fn checked_float(number: f64) -> Result<Value<'static>, Fault> {
     if number.is_finite() { Ok(Value::Float(number)) } else { Err(not_finite()) }
 }
 
-pub(crate) fn integer(number: BigInt) -> Result<Value<'static>, Fault> {
+pub(crate) fn checked_integer(number: BigInt) -> Result<Value<'static>, Fault> {
     check_bits(number.bits() as usize)?;
     Ok(number.into())
 }
@@ -57,17 +57,17 @@ pub(crate) fn truncate(number: f64) -> Value<'static> {
     number.to_i64().map_or_else(|| BigInt::from_f64(number).into(), Value::Int)
 }
 
-/// Reads a number as Erlang does: a decimal has digits on both sides of its point, which may be a comma.
+/// Parses a number as Erlang does: a decimal needs digits on both sides of the decimal point, which may be a comma.
 pub(crate) fn parse(text: &[u8]) -> Result<Value<'static>, Fault> {
     let unsigned = if let [b'+' | b'-', rest @ ..] = text { rest } else { text };
     let digits = unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count();
     match unsigned.split_at(digits) {
-        ([], _) => Err(no_number()),
+        ([], _) => Err(not_a_number()),
         (_, [] | [b'.', b'0'..=b'9', ..]) => parse_literal(text),
         (_, [b',', b'0'..=b'9', ..]) => {
             parse_literal(String::from_utf8_lossy(text).replace(',', ".").as_bytes())
         }
-        _ => Err(no_number()),
+        _ => Err(not_a_number()),
     }
 }
 
@@ -76,23 +76,24 @@ pub(crate) fn parse_literal(text: &[u8]) -> Result<Value<'static>, Fault> {
     if let Some(number) = parse_short(text) {
         return Ok(number);
     }
-    let text = str::from_utf8(text).map_err(|_| no_number())?;
+    let text = str::from_utf8(text).map_err(|_| not_a_number())?;
     if text.contains(['.', 'e', 'E']) {
-        return float(text.parse().map_err(|_| no_number())?);
+        return checked_float(text.parse().map_err(|_| not_a_number())?);
     }
-    // A digit has more than 3 bits.
+    // Each decimal digit needs more than 3 bits, so an oversized integer is refused before it is parsed.
     check_bits(text.len() * 3)?;
-    integer(text.parse().map_err(|_| no_number())?)
+    checked_integer(text.parse().map_err(|_| not_a_number())?)
 }
 
-/// The fast path for the readings of sensors. Up to 15 digits are exact in a decimal, so one division rounds correctly.
+/// The fast path for short numbers such as sensor readings. An `f64` holds 15 digits exactly, so one division rounds
+/// correctly.
 #[inline]
 fn parse_short(text: &[u8]) -> Option<Value<'static>> {
     let (sign, text) = if let [b'-', rest @ ..] = text { (-1, rest) } else { (1, text) };
     if text.len() > 15 {
         return None;
     }
-    // The divisor stays 0 until the point.
+    // `divisor` stays 0 until the decimal point is found.
     let (mut digits, mut divisor) = (0_i64, 0_i64);
     for byte in text {
         match byte {
@@ -108,7 +109,7 @@ fn parse_short(text: &[u8]) -> Option<Value<'static>> {
     })
 }
 
-fn no_number() -> Fault {
+fn not_a_number() -> Fault {
     Fault::new("a text is not a number")
 }
 

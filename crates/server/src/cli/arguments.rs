@@ -1,6 +1,6 @@
-//! Checks the words behind a command. A word that is ignored could be the file with the settings that close the broker.
+//! Checks the arguments of a command. An ignored argument could be a file with settings that restrict access to the broker.
 
-/// The advice for a command that has got an argument.
+/// The advice for a command that was given an argument although it takes none.
 pub(super) const NO_ARGUMENTS: &str = "A node takes its settings from etc/emqx.conf of its installation (`emqx root_dir`) and from \
      EMQX_… variables. `emqx init DIR` makes another installation.";
 
@@ -21,12 +21,12 @@ const PLAIN: [&str; 11] = [
 /// Flags that service files for EMQ X pass to the Erlang virtual machine. They change no setting.
 const ERLANG_FLAGS: [&str; 4] = ["-noshell", "-noinput", "-detached", "--"];
 
-/// Returns a warning if the command goes on without some of the words.
+/// Checks the arguments of a command. Returns a warning if the command runs but ignores some of them.
 ///
 /// # Errors
 /// The text for standard error. The command must not run.
 pub(super) fn check(command: &str, words: &[String]) -> Result<Option<String>, String> {
-    // A variable of a script may be empty.
+    // Empty arguments are ignored, because a script may pass a variable that is empty.
     let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     if command == "init" && (words.len() > 1 || words.iter().any(|word| word.starts_with('-'))) {
         return Err("emqx init takes one directory and no options. Nothing was done.".to_owned());
@@ -34,7 +34,7 @@ pub(super) fn check(command: &str, words: &[String]) -> Result<Option<String>, S
     if words.is_empty() || !PLAIN.contains(&command) {
         return Ok(None);
     }
-    // Further words may be secrets, and so may a value behind `=`.
+    // The error shows only the first unknown argument, without a value after `=`, because the rest may contain secrets.
     let Some(word) = words.iter().find(|word| !ERLANG_FLAGS.contains(word)) else {
         return Ok(Some(format!(
             "WARNING: there is no Erlang virtual machine here, so {} has no effect",

@@ -1,4 +1,4 @@
-//! Advice after a start that has failed on a full disk: the space that the node needs, and the files that it can do without.
+//! Advice after a start that has failed on a full disk: the space that the node needs, and the files that may be deleted.
 
 use std::fmt::Write;
 use std::fs;
@@ -9,10 +9,10 @@ use platform::format;
 
 /// Space for the directories and first files of a node, with a margin, in bytes.
 const START_BYTES: u64 = 4 << 20;
-/// Most files that the advice lists.
+/// Maximum number of files that the advice lists.
 const LISTED_MAX: usize = 10;
 
-/// Adds the advice to the reason of a failed start, if that is a full disk.
+/// Adds the advice to the error text of a failed start, if the cause is a full disk.
 pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> String {
     // The libraries that write the data report their errors as text.
     let is_cause =
@@ -21,13 +21,14 @@ pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> St
         return why;
     }
     // A repair or a flush of the record store writes a copy of its records.
-    let needed =
-        format::size(START_BYTES + bytes_of(&data_dir.join("store")) + bytes_of(&data_dir.join("retained")));
+    let needed = format::size(
+        START_BYTES + size_on_disk(&data_dir.join("store")) + size_on_disk(&data_dir.join("retained")),
+    );
     let mut text = format!(
         "{why}\nThe disk of {} is full. The node needs {needed} of free space and 100 free inodes there to start.\n",
         data_dir.display()
     );
-    let mut files = dispensable(data_dir, log);
+    let mut files = deletable_files(data_dir, log);
     files.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     if files.is_empty() {
         text.push_str(
@@ -43,7 +44,7 @@ pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> St
 }
 
 /// Returns the files and directories that the node does not need and that are on the disk of its data, with their sizes.
-fn dispensable(data_dir: &Path, log: &config::Log) -> Vec<(u64, PathBuf)> {
+fn deletable_files(data_dir: &Path, log: &config::Log) -> Vec<(u64, PathBuf)> {
     let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
     let is_log = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -52,7 +53,7 @@ fn dispensable(data_dir: &Path, log: &config::Log) -> Vec<(u64, PathBuf)> {
     let logs = entries(&log.dir).filter(is_log);
     let all = entries(&data_dir.join("backup")).chain(entries(&data_dir.join("trace"))).chain(logs);
     let here = all.filter(|path| device(path) == device(data_dir));
-    here.map(|path| (bytes_of(&path), path)).filter(|(bytes, _)| *bytes > 0).collect()
+    here.map(|path| (size_on_disk(&path), path)).filter(|(bytes, _)| *bytes > 0).collect()
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -60,9 +61,9 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// Returns the bytes that a file, or a directory with its files, takes on disk.
-fn bytes_of(path: &Path) -> u64 {
+fn size_on_disk(path: &Path) -> u64 {
     match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => entries(path).map(|path| bytes_of(&path)).sum(),
+        Ok(found) if found.is_dir() => entries(path).map(|path| size_on_disk(&path)).sum(),
         Ok(found) => found.blocks() * 512,
         Err(_) => 0,
     }

@@ -5,25 +5,26 @@ use std::path::{Path, PathBuf};
 /// Returns the directory with `etc`, `data` and `log` of this program's node:
 ///
 /// - `ROOT/bin/emqx` belongs to the installation in ROOT.
-/// - A program elsewhere has them beside itself.
+/// - A program outside a `bin` directory has these directories beside itself.
 /// - A program in a `bin` directory without an installation, such as `~/.cargo/bin`, uses `emqx` in the user's data directory.
-pub(super) fn of(program: &Path) -> PathBuf {
+pub(super) fn for_program(program: &Path) -> PathBuf {
     let beside = program.parent().unwrap_or(Path::new("/"));
     let above = beside.parent().unwrap_or(Path::new("/"));
     match beside.file_name() {
         Some(name) if name != "bin" => beside.to_owned(),
         _ if is_installation(above) => above.to_owned(),
-        _ => of_user().unwrap_or_else(|| above.to_owned()),
+        _ => user_data_dir().unwrap_or_else(|| above.to_owned()),
     }
 }
 
-/// An installation whose configuration is missing is still one: it must not start as another node.
+/// Returns whether a directory is an installation. It counts even without its configuration, so it does not start as another
+/// node.
 fn is_installation(dir: &Path) -> bool {
     let has = |path| dir.join(path).exists();
     has("etc/emqx.conf") || has("data/lock") || (has("etc") && has("data"))
 }
 
-fn of_user() -> Option<PathBuf> {
+fn user_data_dir() -> Option<PathBuf> {
     let data = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
     let data = data.or_else(|| Some(std::env::home_dir()?.join(".local/share")))?;
     Some(data.join("emqx"))
@@ -38,15 +39,15 @@ mod tests {
     fn a_program_finds_its_installation_or_its_own_directory() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        assert_eq!(of(&dir.join("alone/emqx")), dir.join("alone"));
+        assert_eq!(for_program(&dir.join("alone/emqx")), dir.join("alone"));
         for file in ["conf/etc/emqx.conf", "lock/data/lock", "empty/etc/x", "empty/data/x"] {
             fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
             fs::write(dir.join(file), "").unwrap();
         }
         for root in ["conf", "lock", "empty"] {
-            assert_eq!(of(&dir.join(root).join("bin/emqx")), dir.join(root));
+            assert_eq!(for_program(&dir.join(root).join("bin/emqx")), dir.join(root));
         }
-        assert!(of(&dir.join("usr/bin/emqx")).ends_with("emqx"), "it has a directory of the user");
-        assert_ne!(of(&dir.join("usr/bin/emqx")), dir.join("usr"));
+        assert!(for_program(&dir.join("usr/bin/emqx")).ends_with("emqx"), "it has a directory of the user");
+        assert_ne!(for_program(&dir.join("usr/bin/emqx")), dir.join("usr"));
     }
 }

@@ -15,22 +15,22 @@ use config::text_file;
 use emqx4::{Data, Database};
 
 use super::lock::{self, LockError};
-use super::{Install, user};
+use super::{Installation, user};
 use crate::run;
 use certificates::OldDirs;
-use files::Files;
-use old_data::OldData;
-use report::Report;
+use files::ImportedFiles;
+use old_data::OldDataDir;
+use report::ImportReport;
 
 const USAGE: &str = "Usage: emqx import-4.4 [--yes] [--json] [ETC DATA] [EXPORT.json]";
 const OF_5: &str = "The database is of EMQX 5. Its settings, rules, accounts and messages are not taken over";
 
-/// The words behind the command.
+/// The arguments of `emqx import-4.4`.
 #[derive(Default)]
 struct Arguments {
-    /// Directories with the settings and the data of EMQ X 4.4. Without them its package was replaced by this one, and they are
-    /// those of this installation.
-    old: Option<(PathBuf, OldData)>,
+    /// Directories with the settings and the data of EMQ X 4.4. If they are not given, this program has replaced EMQ X in
+    /// place, and the directories are those of this installation.
+    old: Option<(PathBuf, OldDataDir)>,
     export: Option<PathBuf>,
     is_wanted: bool,
     json: bool,
@@ -56,7 +56,8 @@ impl Arguments {
             Ok([etc, data]) if etc.join("emqx.conf").exists() => {
                 let failed = |path: &Path, error| format!("{}: {error}", path.display());
                 let etc = fs::canonicalize(&etc).map_err(|error| failed(&etc, error))?;
-                arguments.old = Some((etc, OldData::named(&data).map_err(|error| failed(&data, error))?));
+                arguments.old =
+                    Some((etc, OldDataDir::from_path(&data).map_err(|error| failed(&data, error))?));
             }
             Ok([etc, _]) => return Err(format!("There is no {}/emqx.conf\n{USAGE}", etc.display())),
             Err(none) if none.is_empty() => {}
@@ -66,15 +67,15 @@ impl Arguments {
     }
 }
 
-/// Executes the command with these words.
-pub(super) fn import(install: &Install, words: &[String]) -> ExitCode {
+/// Executes `emqx import-4.4` with these arguments.
+pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
     let arguments = match Arguments::parse(words) {
         Ok(arguments) => arguments,
         Err(why) => return super::fail(&why),
     };
-    // Otherwise the node could not change the files that root creates.
+    // Switch from root to the node's user. Otherwise the node could not change the files that the import creates.
     user::become_previous_user(&install.data_dir);
-    let report = match examine(install, &arguments).and_then(|found| found.take_over(install, &arguments)) {
+    let report = match plan_import(install, &arguments).and_then(|found| found.execute(install, &arguments)) {
         Ok(report) => report,
         Err(why) => return super::fail(&why),
     };
@@ -82,23 +83,27 @@ pub(super) fn import(install: &Install, words: &[String]) -> ExitCode {
     if report.is_fine() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The old settings and data, and what can be said about them without a change.
-struct Found {
-    files: Option<Files>,
+/// The old settings and data, and the report on them, before anything is changed.
+struct ImportPlan {
+    files: Option<ImportedFiles>,
     data: Data,
-    report: Report,
+    report: ImportReport,
 }
 
-fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
+fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPlan, String> {
     let is = |own: &Path, old: &Path| fs::canonicalize(own).is_ok_and(|own| own == old);
     let has_other_etc = arguments.old.as_ref().is_some_and(|(etc, _)| !is(&install.root.join("etc"), etc));
-    // Files of other directories are examined in a copy, as the import would leave them.
+    // Files from other directories are checked in a temporary copy, in the form that the import would give them.
     let files = match &arguments.old {
-        Some((etc, data)) if has_other_etc => Some(Files::read(etc)?.moved(etc, &data.dir).with_data(data)?),
-        Some((etc, data)) if !is(&install.data_dir, &data.dir) => Some(Files::read(etc)?.with_data(data)?),
+        Some((etc, data)) if has_other_etc => {
+            Some(ImportedFiles::read(etc)?.with_rewritten_paths(etc, &data.dir).with_data_files(data)?)
+        }
+        Some((etc, data)) if !is(&install.data_dir, &data.dir) => {
+            Some(ImportedFiles::read(etc)?.with_data_files(data)?)
+        }
         _ => None,
     };
-    let trial = files.as_ref().map(Files::trial).transpose()?;
+    let trial = files.as_ref().map(ImportedFiles::write_to_temp_dir).transpose()?;
     let root = trial.as_ref().map_or(&install.root, |trial| &trial.0);
     let settings = config::load(root, &install.environment)
         .map_err(|problems| format!("Nothing was changed, as the settings are not valid:\n{problems}"))?;
@@ -106,25 +111,26 @@ fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
     let (data_dir, database) =
         arguments.old.as_ref().map_or((own, own), |(_, data)| (&data.dir, &data.database));
     let shown = |text: &str| text.replace(&root.display().to_string(), &install.root.display().to_string());
-    let of_5 = run::emqx5::unapplied(&settings, data_dir);
+    let of_5 = run::emqx5::unapplied_access_control(&settings, data_dir);
     if !of_5.is_empty() {
-        return Err(format!("Nothing was changed. {}", shown(&run::emqx5::refusal(&of_5))));
+        return Err(format!("Nothing was changed. {}", shown(&run::emqx5::refusal_message(&of_5))));
     }
 
-    let mut report = Report::new(&settings, shown);
+    let mut report = ImportReport::new(&settings, shown);
     report.installation.clone_from(&install.root);
-    report.files = files.as_ref().map_or(0, Files::len);
+    report.files = files.as_ref().map_or(0, ImportedFiles::len);
     let mut data = Data::default();
     let found = Database::find(database, &settings.node.name)?;
     if let Some(mut database) = found {
         data = database.read_all();
-        report.notes.extend(report::missing_lists(&settings));
-        // In its own place the old node ran without the list too.
-        report.missing_plugins = files.as_ref().and_then(|_| report::missing_plugins(&settings, data_dir));
-        report.notes.extend(database.is_of_5().then(|| OF_5.to_owned()));
-        report.running = process_with(&database.dir.join("LATEST.LOG"));
+        report.notes.extend(report::missing_list_notes(&settings));
+        // A missing plugin list is no problem for an import in place, because the old node ran without the list too.
+        report.missing_plugins =
+            files.as_ref().and_then(|_| report::missing_plugins_advice(&settings, data_dir));
+        report.notes.extend(database.is_from_emqx5().then(|| OF_5.to_owned()));
+        report.running = process_with_open_file(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
-        // An export has the users, ACL rules and bans of all files.
+        // Unreadable database files are only a note if there is an export, which has all users, ACL rules and bans.
         let of_export = arguments.export.is_some();
         if of_export { &mut report.notes } else { &mut report.unreadable }.extend(database.unreadable);
         report.database = Some(database.dir);
@@ -134,20 +140,20 @@ fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
     if let Some(export) = &arguments.export {
         let failed = |why: String| format!("{} cannot be imported: {why}", export.display());
         let text = text_file::read(export, None).map_err(|error| failed(error.to_string()))?;
-        data.complete(Data::from_export(&text).map_err(|why| failed(why.to_string()))?);
+        data.add_missing_from(Data::from_export(&text).map_err(|why| failed(why.to_string()))?);
     }
     let etc = arguments.old.as_ref().map_or_else(|| root.join("etc"), |(etc, _)| etc.clone());
     let old = OldDirs { etc: &etc, data: data_dir };
-    data.rule_rows.resources.iter_mut().for_each(|resource| old.adopt_files(resource));
+    data.rule_rows.resources.iter_mut().for_each(|resource| old.rewrite_file_fields(resource));
     admin::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
-    report.describe(&settings, &mut data);
-    Ok(Found { files, data, report })
+    report.filter_and_count(&settings, &mut data);
+    Ok(ImportPlan { files, data, report })
 }
 
-impl Found {
-    /// Does what the report says, if that is wanted.
-    fn take_over(self, install: &Install, arguments: &Arguments) -> Result<Report, String> {
-        let Found { files, data, mut report } = self;
+impl ImportPlan {
+    /// Carries out the import that the report describes, if `--yes` was given.
+    fn execute(self, install: &Installation, arguments: &Arguments) -> Result<ImportReport, String> {
+        let ImportPlan { files, data, mut report } = self;
         if !arguments.is_wanted {
             return Ok(report);
         }
@@ -165,7 +171,7 @@ impl Found {
         if let Some(advice) = report.missing_plugins {
             return Err(format!("Nothing was changed. {advice}"));
         }
-        if lock::holder(&install.data_dir).is_some() {
+        if lock::holder_pid(&install.data_dir).is_some() {
             return Err("Nothing was changed. This node runs. Stop it first: emqx stop".to_owned());
         }
         if let Some(files) = files {
@@ -186,7 +192,7 @@ impl Found {
 }
 
 /// Returns the id of the process that has a file open, if it is visible.
-fn process_with(file: &Path) -> Option<u32> {
+fn process_with_open_file(file: &Path) -> Option<u32> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut pids = processes.filter_map(|process| process.file_name().to_str()?.parse::<u32>().ok());
     pids.find(|pid| {

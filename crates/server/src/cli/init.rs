@@ -5,15 +5,15 @@ use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use super::Install;
+use super::Installation;
 use config::shipped;
 
-/// Writes `etc` of this program's node. With a directory, that becomes an installation with a copy of the program. Files that exist
-/// stay as they are.
+/// Writes `etc` of this program's node. If `dir` is given, that directory becomes an installation with a copy of the
+/// program. Existing files stay as they are.
 ///
 /// # Errors
 /// The text for standard error.
-pub(super) fn init(install: &Install, dir: Option<&str>) -> Result<String, String> {
+pub(super) fn init(install: &Installation, dir: Option<&str>) -> Result<String, String> {
     let Some(dir) = dir else {
         let files = write_etc(&install.root)?;
         return Ok(format!("{}\nThe next start uses it.", files.text(&install.root)));
@@ -26,12 +26,12 @@ pub(super) fn init(install: &Install, dir: Option<&str>) -> Result<String, Strin
 }
 
 #[derive(Default)]
-struct Files {
+struct WrittenFiles {
     written: usize,
     kept: Vec<&'static str>,
 }
 
-impl Files {
+impl WrittenFiles {
     fn text(&self, root: &Path) -> String {
         let mut text = format!("Wrote {} files to {}.", self.written, root.join("etc").display());
         if !self.kept.is_empty() {
@@ -41,8 +41,8 @@ impl Files {
     }
 }
 
-fn write_etc(root: &Path) -> Result<Files, String> {
-    let mut files = Files::default();
+fn write_etc(root: &Path) -> Result<WrittenFiles, String> {
+    let mut files = WrittenFiles::default();
     for (path, text) in shipped::FILES {
         let file = root.join(path);
         let failed = |error: io::Error| format!("{} cannot be written: {error}", file.display());
@@ -65,7 +65,7 @@ fn write_etc(root: &Path) -> Result<Files, String> {
     Ok(files)
 }
 
-/// Copies this program to `bin`. The copy replaces an older one by a rename, so that a running node keeps its program.
+/// Copies this program to `bin`. The copy replaces an older program by a rename, so that a running node keeps its program.
 fn copy_program(root: &Path) -> io::Result<()> {
     let program = std::env::current_exe()?;
     let (bin, to) = (root.join("bin"), root.join("bin/emqx"));

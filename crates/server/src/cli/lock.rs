@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// The name of the file in the data directory.
 pub(super) const NAME: &str = "lock";
 
-/// Time limit for taking the lock. [`holder`] holds it for a moment.
+/// Time limit for taking the lock. A retry is needed because [`holder_pid`] holds the lock for a moment.
 const TAKE_LIMIT: Duration = Duration::from_millis(300);
 
 /// The lock of this process, held until the process ends.
@@ -24,7 +24,7 @@ pub struct DataLock {
 /// The reason why the lock was not taken.
 #[derive(Debug)]
 pub enum LockError {
-    /// Another process holds it; with its id, if that could be read.
+    /// Another process holds the lock. The field is its process id, if that could be read.
     Held(Option<u32>),
     /// The file cannot be created or locked.
     Io(io::Error),
@@ -33,10 +33,10 @@ pub enum LockError {
 /// Takes the lock and writes the id of this process.
 ///
 /// # Errors
-/// Nothing has been written in that case.
+/// The lock is held or the file cannot be used. The process id has not been written then.
 pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
     let path = data_dir.join(NAME);
-    // The user of the node could let root overwrite any file by a link.
+    // Symbolic links are not followed: with a link, the node's user could make root overwrite any file.
     let mut options = OpenOptions::new();
     options.create(true).truncate(false).read(true).write(true).custom_flags(libc::O_NOFOLLOW);
     let mut file = options.open(&path).map_err(|error| {
@@ -54,14 +54,15 @@ pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
             Err(TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
     }
-    // The file keeps its block: a full disk would give no other one.
+    // The file is overwritten, not emptied first, so that it keeps its disk block: a full disk would not give it a new
+    // block.
     let pid = format!("{}\n", std::process::id());
     file.write_all(pid.as_bytes()).and_then(|()| file.set_len(pid.len() as u64)).map_err(LockError::Io)?;
     Ok(DataLock { _file: file })
 }
 
 /// Returns the id of the process that uses the directory: `None` if there is none, `Some(None)` if its id cannot be read.
-pub fn holder(data_dir: &Path) -> Option<Option<u32>> {
+pub fn holder_pid(data_dir: &Path) -> Option<Option<u32>> {
     let path = data_dir.join(NAME);
     let file = File::open(&path).ok()?;
     match file.try_lock_shared() {
@@ -83,7 +84,7 @@ pub fn is_foreign_pid(data_dir: &Path, pid: u32) -> bool {
     let lock = identity(&data_dir.join(NAME));
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     let open: Vec<_> = files.filter_map(|file| identity(&file.path())).collect();
-    // Without the right to see the open files the id is believed.
+    // If this user may not see the open files of the process, the id is assumed to be right.
     !open.is_empty() && lock.is_some_and(|lock| !open.contains(&lock))
 }
 
@@ -98,14 +99,14 @@ mod tests {
     #[test]
     fn only_one_process_can_lock_a_directory() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(holder(dir.path()), None);
+        assert_eq!(holder_pid(dir.path()), None);
         let lock = take(dir.path()).unwrap();
-        assert_eq!(holder(dir.path()), Some(Some(std::process::id())));
+        assert_eq!(holder_pid(dir.path()), Some(Some(std::process::id())));
         assert!(matches!(take(dir.path()), Err(LockError::Held(Some(_)))));
         assert!(!is_foreign_pid(dir.path(), std::process::id()));
         assert!(is_foreign_pid(dir.path(), std::os::unix::process::parent_id()));
         drop(lock);
-        assert_eq!(holder(dir.path()), None);
+        assert_eq!(holder_pid(dir.path()), None);
         take(dir.path()).unwrap();
     }
 

@@ -11,24 +11,26 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit};
 
 use super::lock::{self, LockError};
-use super::{Install, NOT_RUNNING_YET, Node, PRODUCT, Ready, StartError, VERSION, full_disk, texts};
+use super::{
+    Installation, NOT_RUNNING_YET, PRODUCT, RunNodeFn, StartError, StartupReporter, VERSION, full_disk, texts,
+};
 use crate::stop_progress::ProgressReader;
 use config::{SHIPPED_COOKIE, Settings, shipped};
 
-/// The hidden command of the process in the background.
+/// The hidden command that starts the background process of the node.
 pub(super) const SERVE: &str = "__serve";
 
 /// Starts the node in the background. Returns when it serves, or when its start has failed.
-pub(super) fn start(install: &Install) -> ExitCode {
+pub(super) fn start(install: &Installation) -> ExitCode {
     let settings = match config::load(&install.root, &install.environment) {
         Ok(settings) => settings,
         Err(problems) => return super::fail(&problems.to_string()),
     };
-    if let Some(pid) = lock::holder(&settings.node.data_dir) {
-        return super::fail(&already_running(install, pid));
+    if let Some(pid) = lock::holder_pid(&settings.node.data_dir) {
+        return super::fail(&already_running_message(install, pid));
     }
     print_warnings(&settings);
-    let outcome = launch(install, &settings);
+    let outcome = spawn_node_process(install, &settings);
     if let Ok(Some(faults)) = outcome.as_ref().map(|text| text.strip_suffix("ready\n")) {
         faults.lines().for_each(super::warn);
     }
@@ -36,7 +38,7 @@ pub(super) fn start(install: &Install) -> ExitCode {
         Ok(text) if text.ends_with("ready\n") => {
             super::print(&format!("{PRODUCT} {VERSION} is started successfully!"));
             if shipped::is_used_in(&install.root) {
-                super::print(&texts::places(&settings));
+                super::print(&texts::file_locations(&settings));
             }
             ExitCode::SUCCESS
         }
@@ -52,7 +54,7 @@ pub(super) fn start(install: &Install) -> ExitCode {
 }
 
 /// The message for a start while the data directory is locked, most likely by the same node.
-fn already_running(install: &Install, pid: Option<u32>) -> String {
+fn already_running_message(install: &Installation, pid: Option<u32>) -> String {
     let node = admin::ctl::running_node(&install.controlled_node());
     let is_this_node = match pid.and_then(|pid| lock::working_dir(&install.data_dir, pid)) {
         Some(dir) => dir == install.root,
@@ -61,11 +63,11 @@ fn already_running(install: &Install, pid: Option<u32>) -> String {
     if is_this_node && admin::ctl::ping(&install.controlled_node()) {
         return "Node is already running!".to_owned();
     }
-    in_use(install, pid, node)
+    data_dir_in_use_message(install, pid, node)
 }
 
 /// Describes the process that uses the data directory, as far as it is visible.
-fn in_use(install: &Install, pid: Option<u32>, node: Option<String>) -> String {
+fn data_dir_in_use_message(install: &Installation, pid: Option<u32>, node: Option<String>) -> String {
     let data_dir = &install.data_dir;
     let mut facts: Vec<String> = Vec::new();
     if let Some(pid) = pid {
@@ -85,7 +87,7 @@ fn in_use(install: &Install, pid: Option<u32>, node: Option<String>) -> String {
 }
 
 /// Starts the process of the node. Returns the text that it writes to its standard output, a pipe: the outcome of the start.
-fn launch(install: &Install, settings: &Settings) -> Result<String, String> {
+fn spawn_node_process(install: &Installation, settings: &Settings) -> Result<String, String> {
     let program =
         std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
     let stderr = match open_stderr(&settings.log.dir) {
@@ -117,7 +119,7 @@ fn launch(install: &Install, settings: &Settings) -> Result<String, String> {
     match outcome.recv_timeout(Duration::from_secs(seconds)) {
         Ok(Ok(text)) => Ok(text),
         Ok(Err(error)) => Err(format!("The node's process cannot be heard: {error}")),
-        Err(_) => Err(texts::too_long(seconds, &settings.log.dir)),
+        Err(_) => Err(texts::start_timeout_message(seconds, &settings.log.dir)),
     }
 }
 
@@ -144,12 +146,13 @@ fn open_stderr(log_dir: &Path) -> io::Result<File> {
     open.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
-/// Runs the node in the background process. Moves the pipe away from standard output, so that only the outcome is written to it.
-pub(super) fn background(install: &Install, node: Node) -> ExitCode {
+/// Runs the node in the background process. Moves the pipe away from standard output, so that only the start's outcome is
+/// written to it.
+pub(super) fn run_in_background(install: &Installation, node: RunNodeFn) -> ExitCode {
     let pipe = io::stdout().as_fd().try_clone_to_owned();
     let detached = rustix::stdio::dup2_stdout(io::stderr().as_fd());
-    // Without a session of its own the node would end with the terminal. The call fails only if the process leads a group
-    // already, which then is not that of the terminal.
+    // Without its own process session the node would end with the terminal. The call fails only if the process leads a
+    // process group already, which then is not the terminal's group.
     let _ = rustix::process::setsid();
     let (Ok(pipe), Ok(())) = (pipe, detached) else {
         return super::fail("The standard output of the node's process cannot be used");
@@ -157,35 +160,36 @@ pub(super) fn background(install: &Install, node: Node) -> ExitCode {
     let mut install = install.clone();
     // Standard output is now `stderr.log`, whose size has no limit: so the log must not write to the console.
     install.environment.set("EMQX_LOG__TO", "file");
-    run(&install, node, Ready::pipe(File::from(pipe)))
+    load_settings_and_run(&install, node, StartupReporter::to_pipe(File::from(pipe)))
 }
 
 /// Runs the node in this terminal.
-pub(super) fn foreground(install: &Install, node: Node) -> ExitCode {
+pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn) -> ExitCode {
     let mut install = install.clone();
     install.environment.or_insert("EMQX_LOG__TO", "console");
     match config::load(&install.root, &install.environment) {
         Ok(settings) => {
             print_warnings(&settings);
             if shipped::is_used_in(&install.root) {
-                super::print(&texts::places(&settings));
+                super::print(&texts::file_locations(&settings));
             }
         }
         Err(problems) => return super::fail(&problems.to_string()),
     }
-    run(&install, node, Ready::console())
+    load_settings_and_run(&install, node, StartupReporter::to_console())
 }
 
 /// Prints warnings on standard error before the node runs.
 fn print_warnings(settings: &Settings) {
     if settings.node.cookie.reveal() == SHIPPED_COOKIE {
-        super::warn(&texts::default_cookie(&settings.root));
+        super::warn(&texts::default_cookie_warning(&settings.root));
     }
-    if let Some(text) = texts::ulimit_warning(raise_open_files()) {
+    if let Some(text) = texts::ulimit_warning(raise_open_file_limit()) {
         super::warn(&text);
     }
     let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
-    // A fault of the file ends the start, with a message of its own. A pipe could block here, before `emqx stop` finds the process.
+    // An invalid ACL file ends the start later, with its own message. A named pipe is skipped: it could block before `emqx
+    // stop` works.
     let of_acl = auth::acl_file(settings)
         .filter(|file| file.is_file())
         .and_then(|file| auth::read_rules(&file).ok())
@@ -193,14 +197,15 @@ fn print_warnings(settings: &Settings) {
     for line in exposures.chain(settings.warnings.clone()).chain(of_acl.unwrap_or_default()) {
         super::warn(&format!("WARNING: {line}"));
     }
-    // Only settings that differ from the distributed configuration. The log and check_conf list all of them.
-    for line in texts::without_effect(settings, |key| !settings.values.is_as_shipped(key)) {
+    // Print only settings that differ from the shipped configuration. The log and `check_conf` list all settings without
+    // effect.
+    for line in texts::settings_without_effect(settings, |key| !settings.values.is_as_shipped(key)) {
         super::warn(&line);
     }
 }
 
 /// Raises the limit of open files to the maximum, for this process and those that it starts. Returns the limit.
-fn raise_open_files() -> u64 {
+fn raise_open_file_limit() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     let now = if rustix::process::setrlimit(Resource::Nofile, raised).is_ok() {
@@ -211,19 +216,19 @@ fn raise_open_files() -> u64 {
     now.unwrap_or(u64::MAX)
 }
 
-fn run(install: &Install, node: Node, ready: Ready) -> ExitCode {
+fn load_settings_and_run(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> ExitCode {
     let ended = config::load(&install.root, &install.environment)
         .map_err(|problems| problems.to_string())
         .and_then(|settings| {
             let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
-            let way_out = settings.way_out().map(|advice| format!("\n{advice}")).unwrap_or_default();
+            let way_out = settings.recovery_advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
             let ended = prepare_and_run(install, settings, node, &ready);
             ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log) + &way_out)
         });
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            ready.failed(&why);
+            ready.report_failure(&why);
             super::fail(&why)
         }
     }
@@ -231,14 +236,14 @@ fn run(install: &Install, node: Node, ready: Ready) -> ExitCode {
 
 /// Prepares directory, lock, log and certificates, and runs the node until it ends.
 fn prepare_and_run(
-    install: &Install,
+    install: &Installation,
     mut settings: Settings,
-    node: Node,
-    ready: &Ready,
+    node: RunNodeFn,
+    ready: &StartupReporter,
 ) -> Result<(), StartError> {
     std::env::set_current_dir(&install.root)
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
-    platform::host::reserve_descriptors(raise_open_files());
+    platform::host::reserve_descriptors(raise_open_file_limit());
     let data_dir = &settings.node.data_dir;
     let unusable = |error: io::Error| {
         StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()))
@@ -249,7 +254,7 @@ fn prepare_and_run(
         Ok(lock) => lock,
         Err(LockError::Held(pid)) => {
             let node = admin::ctl::running_node(&install.controlled_node());
-            return Err(StartError(in_use(install, pid, node)));
+            return Err(StartError(data_dir_in_use_message(install, pid, node)));
         }
         Err(LockError::Io(error)) => return Err(unusable(error)),
     };
@@ -262,7 +267,7 @@ fn prepare_and_run(
     for line in &settings.warnings {
         tracing::warn!("{line}");
     }
-    for line in texts::without_effect(&settings, |key| settings.matters(key)) {
+    for line in texts::settings_without_effect(&settings, |key| settings.is_relevant(key)) {
         tracing::info!("{line}");
     }
     make_certificates(&mut settings);
@@ -274,22 +279,22 @@ fn prepare_and_run(
     ended
 }
 
-/// Creates the certificates of the installation, if there are none. The node starts also if that fails: the listeners that need
-/// the files report it.
+/// Creates the certificates of the installation, if there are none. The node starts even if that fails: the listeners that
+/// need the files report it.
 fn make_certificates(settings: &mut Settings) {
     let (usual, fallback) = (settings.root.join("etc/certs"), settings.node.data_dir.join("certs"));
     let host = rustix::system::uname();
     let names = [settings.node.host().to_owned(), host.nodename().to_string_lossy().into_owned()];
     let mut dir = &usual;
-    // A directory etc/ would end the use of the built-in configuration.
+    // Do not create etc/ while the built-in configuration is in use, because that directory would switch it off.
     let made = if shipped::is_used_in(&settings.root) {
         Err(io::ErrorKind::NotFound.into())
     } else {
-        net::tls::installation::ensure(&usual, &names)
+        net::tls::installation::create_if_missing(&usual, &names)
     };
     let made = made.or_else(|error| {
         // In a container, or for a user without rights, etc/ may be read-only.
-        let made = net::tls::installation::ensure(&fallback, &names).map_err(|_| error)?;
+        let made = net::tls::installation::create_if_missing(&fallback, &names).map_err(|_| error)?;
         settings.take_certificates_from(&fallback);
         dir = &fallback;
         Ok::<_, io::Error>(made)
@@ -305,10 +310,10 @@ fn make_certificates(settings: &mut Settings) {
 ///
 /// # Errors
 /// The text for standard error.
-pub(super) fn stop(install: &Install) -> Result<(), String> {
+pub(super) fn stop(install: &Installation) -> Result<(), String> {
     let data_dir = &install.data_dir;
-    let Some(pid) = lock::holder(data_dir) else {
-        return Err(install.not_responding());
+    let Some(pid) = lock::holder_pid(data_dir) else {
+        return Err(install.not_responding_message());
     };
     let pid = pid.ok_or(NOT_RUNNING_YET)?;
     if lock::is_foreign_pid(data_dir, pid) {
@@ -322,8 +327,8 @@ pub(super) fn stop(install: &Install) -> Result<(), String> {
         .map_err(|error| format!("Graceful shutdown failed PID=[{pid}]: {error}"))?;
     let chosen = install.environment.seconds("EMQX_WAIT_FOR_STOP");
     let began = std::time::Instant::now();
-    while lock::holder(data_dir) == Some(Some(pid)) {
-        progress.news().into_iter().for_each(super::warn);
+    while lock::holder_pid(data_dir) == Some(Some(pid)) {
+        progress.read_changed_text().into_iter().for_each(super::warn);
         // A slow disk may delay the end of the process beyond the limit of the node.
         let seconds = chosen.unwrap_or(progress.limit_secs.saturating_add(120));
         if began.elapsed().as_secs() >= seconds {
@@ -332,7 +337,7 @@ pub(super) fn stop(install: &Install) -> Result<(), String> {
         }
         std::thread::sleep(Duration::from_millis(5));
     }
-    progress.news().into_iter().for_each(super::warn);
+    progress.read_changed_text().into_iter().for_each(super::warn);
     Ok(())
 }
 

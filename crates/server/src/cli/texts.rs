@@ -6,8 +6,8 @@ use super::arguments::NO_ARGUMENTS;
 use super::{PRODUCT, VERSION};
 use config::{Effect, Settings};
 
-/// The description of a command: its words, a line for the list of commands, and more for the help of this command.
-struct Help {
+/// The help for a command: its syntax, a line for the list of commands, and further text for `emqx COMMAND --help`.
+struct CommandHelp {
     words: &'static str,
     about: &'static str,
     more: &'static str,
@@ -33,37 +33,37 @@ pub(super) const UNLISTED: [&str; 13] = [
     "ertspath",
 ];
 
-const COMMANDS: &[Help] = &[
-    Help {
+const COMMANDS: &[CommandHelp] = &[
+    CommandHelp {
         words: "start",
         about: "start the node in the background; returns when it serves",
         more: "It fails if the node does not serve within WAIT_FOR_ERLANG seconds (150).",
     },
-    Help {
+    CommandHelp {
         words: "stop",
         about: "stop the node",
         more: "In a cluster its clients and sessions first move to the other nodes, within node.stop_timeout.\nIt waits until the process has ended, at most EMQX_WAIT_FOR_STOP seconds (120 more than that setting).",
     },
-    Help {
+    CommandHelp {
         words: "restart",
         about: "stop it and start it again",
         more: "The node keeps running if its configuration has become invalid.",
     },
-    Help { words: "console", about: "run the node in this terminal", more: "" },
-    Help {
+    CommandHelp { words: "console", about: "run the node in this terminal", more: "" },
+    CommandHelp {
         words: "foreground",
         about: "the same, for containers and service managers",
         more: "It logs to the console unless log.to is set by EMQX_LOG__TO, and tells systemd when the node serves.",
     },
-    Help { words: "ping", about: "say pong if the node answers", more: "" },
-    Help { words: "pid", about: "print the process id of the node", more: "" },
-    Help { words: "ctl", about: "administer the node, as bin/emqx_ctl does: emqx ctl help", more: "" },
-    Help {
+    CommandHelp { words: "ping", about: "say pong if the node answers", more: "" },
+    CommandHelp { words: "pid", about: "print the process id of the node", more: "" },
+    CommandHelp { words: "ctl", about: "administer the node, as bin/emqx_ctl does: emqx ctl help", more: "" },
+    CommandHelp {
         words: "check_conf",
         about: "check etc/emqx.conf and etc/plugins/*.conf, and say which settings have no effect",
         more: "",
     },
-    Help {
+    CommandHelp {
         words: "import-4.4",
         about: "report what can be taken over from EMQ X 4.4, and take it over with --yes",
         more: "Arguments: [--yes] [--json] [ETC DATA] [EXPORT.json]. ETC and DATA are the directories of EMQ X, such as /etc/emqx and \
@@ -71,28 +71,28 @@ const COMMANDS: &[Help] = &[
                `emqx_ctl data export`, which adds what the database lacks. The old files are never changed. The exit status is 0 \
                if the node can start with all its listeners.",
     },
-    Help {
+    CommandHelp {
         words: "init [DIR]",
         about: "write the built-in configuration to etc, or make DIR another installation",
         more: "A program without the directory etc uses the configuration that is built in. With DIR the program is copied too, and \
                DIR/bin/emqx runs another node. Files that exist are kept.",
     },
-    Help { words: "root_dir", about: "print the directory of the installation", more: "" },
-    Help { words: "versions", about: "print the version and the commit", more: "" },
-    Help { words: "help", about: "print this text; emqx COMMAND --help says more", more: "" },
+    CommandHelp { words: "root_dir", about: "print the directory of the installation", more: "" },
+    CommandHelp { words: "versions", about: "print the version and the commit", more: "" },
+    CommandHelp { words: "help", about: "print this text; emqx COMMAND --help says more", more: "" },
 ];
 
 /// The text of `emqx` without a command.
 pub(super) fn usage() -> String {
     let mut text = format!("{PRODUCT} {VERSION}\nUsage: emqx COMMAND [ARGUMENTS]\n\n");
-    for Help { words, about, .. } in COMMANDS {
+    for CommandHelp { words, about, .. } in COMMANDS {
         text.push_str(&format!("  {words:<13} {about}\n"));
     }
     text
 }
 
 /// The message for a command that does not exist.
-pub(super) fn unknown(command: &str) -> String {
+pub(super) fn unknown_command(command: &str) -> String {
     let commands = COMMANDS.iter().filter_map(|help| help.words.split(' ').next());
     let hint = match command {
         option if option.starts_with('-') => format!(" {NO_ARGUMENTS}"),
@@ -106,8 +106,8 @@ pub(super) fn unknown(command: &str) -> String {
 
 /// The text of `emqx COMMAND --help`; `None` if there is no such command.
 pub(super) fn help(command: &str) -> Option<String> {
-    let named = |help: &&Help| help.words.split(' ').next() == Some(command);
-    let Help { words, about, more } = COMMANDS.iter().find(named)?;
+    let named = |help: &&CommandHelp| help.words.split(' ').next() == Some(command);
+    let CommandHelp { words, about, more } = COMMANDS.iter().find(named)?;
     let mut text = format!("Usage: emqx {words}\n\n{}{}.\n", about[..1].to_uppercase(), &about[1..]);
     let variables =
         ["start", "restart", "console", "foreground"].contains(&command).then_some(START_VARIABLES);
@@ -117,8 +117,8 @@ pub(super) fn help(command: &str) -> Option<String> {
     Some(text)
 }
 
-/// Lines behind the start of a program alone in a directory: its user has to know where the node keeps its files.
-pub(super) fn places(settings: &Settings) -> String {
+/// The lines that tell where the node keeps its files. They are printed after a start with the built-in configuration.
+pub(super) fn file_locations(settings: &Settings) -> String {
     format!(
         "Data: {}\nLog: {}\nConfiguration: built in; `emqx init` writes it to {}",
         settings.node.data_dir.display(),
@@ -128,7 +128,7 @@ pub(super) fn places(settings: &Settings) -> String {
 }
 
 /// The framed warning about the default cookie, which is public.
-pub(super) fn default_cookie(root: &Path) -> String {
+pub(super) fn default_cookie_warning(root: &Path) -> String {
     format!(
         "!!!!!!\n\
          WARNING: Default (insecure) Erlang cookie is in use.\n         \
@@ -146,7 +146,7 @@ pub fn ulimit_warning(files_max: u64) -> Option<String> {
 }
 
 /// The message after a start that takes too long.
-pub(super) fn too_long(seconds: u64, log_dir: &Path) -> String {
+pub(super) fn start_timeout_message(seconds: u64, log_dir: &Path) -> String {
     format!(
         "{PRODUCT} {VERSION} failed to start within {seconds} seconds,\n\
          see the output of 'emqx console' for more information.\n\
@@ -156,7 +156,7 @@ pub(super) fn too_long(seconds: u64, log_dir: &Path) -> String {
     )
 }
 
-/// `etc/emqx.conf is ok`, with the included files.
+/// The message `etc/emqx.conf is ok`, which also lists the included files.
 pub(super) fn conf_is_ok(settings: &Settings) -> String {
     let included = settings.files.get(1..).unwrap_or_default();
     let include =
@@ -164,15 +164,15 @@ pub(super) fn conf_is_ok(settings: &Settings) -> String {
     format!("{}{include} is ok", settings.root.join("etc/emqx.conf").display())
 }
 
-/// The listeners that stay closed, one in each line.
-pub(super) fn closed(listeners: &[String]) -> String {
+/// The message about listeners that stay closed, with a line for each listener.
+pub(super) fn closed_listeners_message(listeners: &[String]) -> String {
     let lines = listeners.iter().map(|why| format!("The node starts without this listener: {why}"));
     lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Lists the settings without effect that `is_wanted` selects, in a line for each reason. A further line has the modules and
 /// plugins that are switched on but do not exist here.
-pub fn without_effect(settings: &Settings, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn settings_without_effect(settings: &Settings, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let mut lines = Vec::new();
     if !settings.modules.absent.is_empty() {
         let absent = settings.modules.absent.join(", ");

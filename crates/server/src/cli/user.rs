@@ -1,4 +1,4 @@
-//! The user of a node that root starts.
+//! Chooses the operating system user of a node that root starts.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::{fs, io, ptr};
 
 use super::lock;
 
-/// Switches from root to the user that has run the node so far. That user could not change files of root in the data directory,
-/// and the next start would fail. If root cannot switch, it stays root and says so.
+/// Switches from root to the user that has run the node so far. Otherwise that user could not change the files that root
+/// creates in the data directory, and its next start would fail. If the switch fails, the process stays root and warns.
 pub(super) fn become_previous_user(data_dir: &Path) {
     if rustix::process::geteuid().is_root()
-        && let Err(why) = switch(data_dir)
+        && let Err(why) = switch_to_lock_owner(data_dir)
     {
         super::warn(&format!(
             "WARNING: this process stays root, as {why}. Other users cannot change the files that it creates."
@@ -18,11 +18,12 @@ pub(super) fn become_previous_user(data_dir: &Path) {
     }
 }
 
-/// Returns the reason if the process stays root although the data may belong to another user.
-fn switch(data_dir: &Path) -> Result<(), String> {
+/// Switches to the user who owns the lock file. The error is the reason for staying root although the data may belong to
+/// another user.
+fn switch_to_lock_owner(data_dir: &Path) -> Result<(), String> {
     let path = data_dir.join(lock::NAME);
     let shown = path.display();
-    // A link could lead to a file of any user.
+    // A symbolic link is not followed, because it could lead to a file of any user.
     let why = match fs::symlink_metadata(&path) {
         Ok(lock) if !lock.is_file() => return Err(format!("{shown} is a link, or else no plain file")),
         Ok(lock) if lock.uid() != 0 => {
@@ -40,7 +41,7 @@ fn switch(data_dir: &Path) -> Result<(), String> {
     }
 }
 
-/// `group` counts for a user without a name.
+/// Sets the user and the groups of this process. `group` is used only if the user has no entry in the password database.
 #[allow(unsafe_code, reason = "no safe library changes the user of a process")]
 fn set_user(user: u32, group: u32) -> io::Result<()> {
     // SAFETY: this process still has only one thread, so no other call can overwrite the answer of `getpwuid` before it is read.
@@ -73,15 +74,17 @@ mod tests {
         let (directory, before) = (directory.path(), geteuid());
         let other = fs::File::create(directory.join("other")).unwrap();
         if before.is_root() {
-            assert_eq!(switch(directory), Ok(()), "root has its own node");
+            assert_eq!(switch_to_lock_owner(directory), Ok(()), "root has its own node");
             std::os::unix::fs::fchown(&other, Some(54_321), None).unwrap();
             std::os::unix::fs::chown(directory, Some(54_321), None).unwrap();
         }
         assert!(
-            switch(directory).unwrap_err().contains("does not exist yet, although its directory belongs")
+            switch_to_lock_owner(directory)
+                .unwrap_err()
+                .contains("does not exist yet, although its directory belongs")
         );
         std::os::unix::fs::symlink("other", directory.join(lock::NAME)).unwrap();
-        assert!(switch(directory).unwrap_err().contains("is a link"));
+        assert!(switch_to_lock_owner(directory).unwrap_err().contains("is a link"));
         assert_eq!(geteuid(), before);
     }
 

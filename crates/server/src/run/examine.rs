@@ -1,4 +1,4 @@
-//! Examines everything that a start reads, without a start: for `emqx check_conf`, and before a restart.
+//! Checks everything that a start reads, without starting the node: for `emqx check_conf`, and before a restart.
 
 use config::{BackEnds, Settings};
 
@@ -6,26 +6,26 @@ use super::settings::bus_settings;
 use net::tls;
 use node::listeners::UnusableListeners;
 
-/// Findings in the files that a start reads, if the node would start.
-pub struct Findings {
+/// The results of checking the files that a start reads, if no fault would prevent the start.
+pub struct StartCheckResults {
     /// Settings and rules that probably do not mean what they say, a line each.
     pub warnings: Vec<String>,
     /// Listeners that would stay closed, a line each.
     pub closed: Vec<String>,
     /// Invalid lines in the file of pre-shared keys, a line each.
     pub skipped_keys: Vec<String>,
-    /// The order in which sources are asked about clients, if the user's own systems are among them.
+    /// A sentence on the order in which authentication and ACL sources are asked, if external back ends are among them.
     pub login: Option<String>,
 }
 
-/// Examines the files that a start reads besides the settings. Changes nothing.
+/// Checks the files that a start reads besides the settings. Changes nothing.
 ///
 /// # Errors
 /// All faults, a line each, if any of them would keep the node from starting.
-pub fn examine(settings: &Settings) -> Result<Findings, String> {
+pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, String> {
     tls::install_provider();
-    let UnusableListeners { fatal: mut wrong, closed } = UnusableListeners::of(settings);
-    if let Err(why) = bus_settings(settings).check() {
+    let UnusableListeners { fatal: mut wrong, closed } = UnusableListeners::from_settings(settings);
+    if let Err(why) = bus_settings(settings).check_certificates() {
         wrong.push(format!("TLS between nodes cannot be used: {why}"));
     }
     wrong.extend(auth::check_plugins(settings).err());
@@ -36,24 +36,29 @@ pub fn examine(settings: &Settings) -> Result<Findings, String> {
         Some(Ok(file)) => warnings = file.warnings,
         Some(Err(why)) => wrong.push(why),
     }
-    warnings.extend(integration::bridge::Bridges::prepare(settings).filter_map(Result::err));
+    warnings.extend(integration::bridge::Bridges::validate_settings(settings).filter_map(Result::err));
     if wrong.is_empty() {
-        Ok(Findings { warnings, closed, skipped_keys: skipped_keys(settings), login: login_order(settings) })
+        Ok(StartCheckResults {
+            warnings,
+            closed,
+            skipped_keys: skipped_keys(settings),
+            login: describe_auth_order(settings),
+        })
     } else {
         Err([wrong, closed].concat().join("\n"))
     }
 }
 
 fn skipped_keys(settings: &Settings) -> Vec<String> {
-    // All listeners have the same file.
+    // All listeners have the same file of pre-shared keys, so checking the first is enough.
     let Some(psk) = settings.all_listeners().find_map(|it| it.tls.as_ref()?.psk.as_ref()) else {
         return Vec::new();
     };
-    let faults = tls::psk::Keys::read(psk).map(|keys| keys.faults).unwrap_or_default();
+    let faults = tls::psk::PreSharedKeys::read(psk).map(|keys| keys.faults).unwrap_or_default();
     faults.iter().map(|fault| format!("The node skips this key: {}: {fault}", psk.file.display())).collect()
 }
 
-fn login_order(settings: &Settings) -> Option<String> {
+fn describe_auth_order(settings: &Settings) -> Option<String> {
     let BackEnds { all, auth_order, acl_order, refuses_on_error } = &settings.back_ends;
     let after_errors = if *refuses_on_error {
         "deny: if one of them fails, clients that no other one lets in are refused"

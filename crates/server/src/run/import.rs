@@ -1,7 +1,7 @@
 //! Stores the data of EMQ X 4.4 in the data directory of a node that does not run.
 //!
-//! Each record has the time at which the old cluster wrote it. So whatever was changed here later stays, an import can be
-//! repeated, and a cluster that a node brings the records to keeps its newer ones.
+//! Each record keeps the time at which the old cluster wrote it. So later changes on this node stay, an import can be
+//! repeated, and a cluster that gets the records from this node keeps its newer records.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -21,15 +21,16 @@ use serde::Serialize;
 use store::Store;
 
 use super::own_data;
-use node::delayed::Delayed;
+use node::delayed::DelayedStore;
 use node::retained::RetainedStore;
 
-/// File in the data directory while an import is under way. A node does not start with half of the users.
+/// A marker file in the data directory while an import is running. It keeps a node from starting with only some of its
+/// users.
 const UNFINISHED: &str = "import-unfinished";
 
-/// Numbers of new records.
+/// The numbers of imported records, by kind.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Stored {
+pub struct RecordCounts {
     pub users: usize,
     pub rights: usize,
     pub bans: usize,
@@ -41,8 +42,8 @@ pub struct Stored {
     pub resources: usize,
 }
 
-impl Stored {
-    /// Returns the numbers with their names.
+impl RecordCounts {
+    /// Returns each count with the name of its kind.
     pub fn rows(&self) -> [(&'static str, usize); 9] {
         [
             ("users", self.users),
@@ -62,7 +63,7 @@ impl Stored {
 ///
 /// # Errors
 /// A text for the operator.
-pub(super) fn check(settings: &Settings) -> Result<(), String> {
+pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String> {
     let data = &settings.node.data_dir;
     if data.join(UNFINISHED).exists() {
         return Err(format!(
@@ -73,8 +74,8 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
     if own_data::exists(data) {
         return Ok(());
     }
-    let all = Database::all(data);
-    if !all.is_empty() && all.iter().all(Database::is_of_5) {
+    let all = Database::find_all(data);
+    if !all.is_empty() && all.iter().all(Database::is_from_emqx5) {
         tracing::warn!(dir = %data.display(), "the node starts without the data of EMQX 5");
     } else if !matches!(Database::find(data, &settings.node.name), Ok(None)) {
         return Err(format!(
@@ -90,7 +91,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
 ///
 /// # Errors
 /// A text for the operator: the store cannot be written. The node then does not start until the import is repeated.
-pub fn import(settings: &Settings, data: &Data) -> Result<Stored, String> {
+pub fn import(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
@@ -99,10 +100,10 @@ pub fn import(settings: &Settings, data: &Data) -> Result<Stored, String> {
     Ok(stored)
 }
 
-fn store_all(settings: &Settings, data: &Data) -> Result<Stored, String> {
+fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
     let text = |error: store::StoreError| error.to_string();
     let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::exists(&settings.node.data_dir));
-    own_data::confirm(&settings.node.data_dir)?;
+    own_data::mark_as_used(&settings.node.data_dir)?;
     let clock = Arc::new(Clock::new(NodeId::default()));
     let store = Store::open(dir).map_err(text)?;
     let thread = disk::start(store.clone()).map_err(|error| format!("The disk thread: {error}"))?;
@@ -112,11 +113,12 @@ fn store_all(settings: &Settings, data: &Data) -> Result<Stored, String> {
     let retained =
         RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {})
             .map_err(text)?;
-    let delayed = Delayed::open(&store, disk.clone(), settings.modules.max_delayed_messages).map_err(text)?;
+    let delayed =
+        DelayedStore::open(&store, disk.clone(), settings.modules.max_delayed_messages).map_err(text)?;
     let delayed = Arc::new(delayed);
 
-    let mut stored = Stored::default();
-    for record in data.records(LegacyHash::of(settings)) {
+    let mut stored = RecordCounts::default();
+    for record in data.records(LegacyHash::from_settings(settings)) {
         let number = match record.kind {
             "users" => &mut stored.users,
             "rights" => &mut stored.rights,
@@ -126,16 +128,17 @@ fn store_all(settings: &Settings, data: &Data) -> Result<Stored, String> {
             "applications" => &mut stored.applications,
             _ => &mut stored.dashboard_users,
         };
-        *number += put(&mut access, &record.key, record.written_at, &record.value);
+        *number += put_if_newer(&mut access, &record.key, record.written_at, &record.value);
     }
     for message in &data.retained {
         let created = message.view().created.0;
         stored.retained_messages +=
-            put(&mut *retained.write(), message.topic_bytes(), created, message.as_bytes());
+            put_if_newer(&mut *retained.write(), message.topic_bytes(), created, message.as_bytes());
     }
     let now = Clock::epoch();
     for message in &data.delayed {
-        // A node that has run before has published those that are due.
+        // A node that has run before has already published the delayed messages that are due, so they are not imported
+        // again.
         let is_wanted = is_new || message.due > now;
         let stamp = Stamp { time: message.id, node: 0 };
         let is_stored =
@@ -147,11 +150,11 @@ fn store_all(settings: &Settings, data: &Data) -> Result<Stored, String> {
     synced.map(|()| stored)
 }
 
-/// Writes a record with the time in milliseconds since 1970 at which the old cluster wrote it, unless there is a later one. Returns
-/// the number of records written.
-fn put(records: &mut dyn Records, key: &[u8], written_at: u64, value: &[u8]) -> usize {
+/// Writes a record, unless a newer version exists. `written_at` is the time at which the old cluster wrote it, in
+/// milliseconds since 1970. Returns the number of records written: 0 or 1.
+fn put_if_newer(records: &mut dyn Records, key: &[u8], written_at: u64, value: &[u8]) -> usize {
     let Epoch(now) = Clock::epoch();
-    // The writer is the old cluster: on whatever node it is imported, a record has the same stamp.
+    // The old cluster counts as the writer, so a record gets the same stamp on whichever node it is imported.
     let stamp = Stamp { time: written_at.clamp(1, now) << 16, node: 0 };
     let is_news = records.stamp(key).is_none_or(|known| known < stamp);
     if is_news {
@@ -164,7 +167,7 @@ fn put(records: &mut dyn Records, key: &[u8], written_at: u64, value: &[u8]) -> 
 fn sync(disk: &Disk) -> Result<(), String> {
     let (done, synced) = mpsc::channel();
     disk.sync(Box::new(move || {
-        // This thread stops listening after an error.
+        // Sending may fail, because the caller stops waiting after a disk error.
         let _ = done.send(());
     }));
     while synced.recv_timeout(Duration::from_millis(100)).is_err() {

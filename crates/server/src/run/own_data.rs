@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// This file exists from the creation of the store until a node runs on it, or an import fills it.
+/// A marker file that exists from the creation of the store until a node runs on the store, or an import fills it.
 const UNUSED: &str = "store-unused";
 
 pub(super) fn exists(data_dir: &Path) -> bool {
@@ -13,8 +13,8 @@ pub(super) fn exists(data_dir: &Path) -> bool {
     data_dir.join("store").exists() && !is_unused
 }
 
-/// Must be called before a start opens the store.
-pub(super) fn prepare(data_dir: &Path) -> Result<(), String> {
+/// Marks the store as unused if the directory has no data yet. Must be called before a start opens the store.
+pub(super) fn mark_unused_if_new(data_dir: &Path) -> Result<(), String> {
     if exists(data_dir) {
         return Ok(());
     }
@@ -22,8 +22,8 @@ pub(super) fn prepare(data_dir: &Path) -> Result<(), String> {
         .map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))
 }
 
-/// Notes that the store may have data from now on.
-pub(super) fn confirm(data_dir: &Path) -> Result<(), String> {
+/// Removes the marker of an unused store, because the store may have data from now on.
+pub(super) fn mark_as_used(data_dir: &Path) -> Result<(), String> {
     match fs::remove_file(data_dir.join(UNUSED)) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(format!("{} cannot be written: {error}", data_dir.display()))

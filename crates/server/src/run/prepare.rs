@@ -22,16 +22,16 @@ use super::sockets::Sockets;
 use super::storage::Storage;
 use super::{emqx5, first_start};
 use node::control::message::{ControlHandle, ControlMessage};
-use node::control::{self, Control, Parts, SavedState};
+use node::control::{self, Control, ControlParts, SavedState};
 use node::listeners::Listeners;
-use node::pressure::Gauge;
+use node::pressure::MemoryGauge;
 use node::ready::StartError;
-use node::replica::{Host, Journal};
+use node::replica::{Journal, ReplicaHost};
 use node::session_logs::SessionLogs;
 use node::shard::message::ShardHandle;
-use node::shard::{self, Shared, Unstarted};
+use node::shard::{self, SharedNodeState, UnstartedShard};
 
-/// A node whose sockets are bound and whose data is open. Of its threads only that of the disk runs.
+/// A node whose sockets are bound and whose data is open. Only its disk thread runs so far.
 pub(super) struct PreparedNode {
     pub name: NodeName,
     /// The socket for other nodes.
@@ -40,18 +40,18 @@ pub(super) struct PreparedNode {
     pub listeners: Arc<Listeners>,
     pub store: Store,
     pub disk: DiskThread,
-    pub shared: Arc<Shared>,
-    pub unstarted: Vec<Unstarted>,
+    pub shared: Arc<SharedNodeState>,
+    pub unstarted: Vec<UnstartedShard>,
     pub shards: Vec<ShardHandle>,
     pub control: Control,
     pub inbox: Inbox<ControlMessage>,
     /// Wakes the loop of the control thread.
     pub bell: Arc<Notify>,
     pub discovery: Arc<DiscoveryHandle>,
-    pub replica: Box<Host>,
+    pub replica: Box<ReplicaHost>,
     /// Sessions of the last run.
     pub stored_sessions: Vec<StoredSession>,
-    /// See [`first_start::wait`].
+    /// The time that clients wait at the first start of a node. See [`first_start::client_delay`].
     pub first_wait: Duration,
 }
 
@@ -78,16 +78,16 @@ impl PreparedNode {
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
         let discovery = Arc::new(DiscoveryHandle::default());
-        let replica = Box::new(Host::new(journal, recovery, settings, discovery.clone()));
+        let replica = Box::new(ReplicaHost::new(journal, recovery, settings, discovery.clone()));
 
-        let unstarted = (0..count).map(|_| shard::prepare()).collect::<Result<Vec<_>, _>>();
+        let unstarted = (0..count).map(|_| shard::prepare_shard()).collect::<Result<Vec<_>, _>>();
         let unstarted = unstarted.map_err(|e| StartError(format!("A shard cannot start: {e}")))?;
         let shards: Vec<ShardHandle> = unstarted.iter().map(|u| u.handle()).collect();
         let bell = Arc::new(Notify::new());
         let (sender, inbox) = platform::inbox::inbox(Box::new(ControlWaker(bell.clone())));
         let seed = u64::from_ne_bytes(platform::random::bytes());
         let interest = DoubleBuffer::new(Interest::new(seed), Interest::new(seed), Interest::apply);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedNodeState {
             shards: count,
             coalesces_wakeups: settings.node.coalesce_wakeups.into(),
             tries_io_uring: settings.node.io_uring,
@@ -101,7 +101,7 @@ impl PreparedNode {
             disk: disk.disk(),
             access_control,
             registrations: registrations.shared(),
-            memory: Arc::new(Gauge::new(settings.node.max_memory)),
+            memory: Arc::new(MemoryGauge::new(settings.node.max_memory)),
             clock: clock.clone(),
             control: ControlHandle { sender },
             watchers: Default::default(),
@@ -114,9 +114,9 @@ impl PreparedNode {
 
         let saved = SavedState::read(&settings.node.data_dir).map_err(StartError)?;
         let setup = cluster_setup(settings, name.clone(), &saved);
-        control::refuse_copy(&setup, &bus, &clock).await.map_err(StartError)?;
-        let first_wait = first_start::wait(settings, &name, &saved);
-        let parts = Parts {
+        control::ensure_data_is_not_a_copy(&setup, &bus, &clock).await.map_err(StartError)?;
+        let first_wait = first_start::client_delay(settings, &name, &saved);
+        let parts = ControlParts {
             setup,
             saved,
             has_stored_sessions: !stored_sessions.is_empty(),
@@ -133,7 +133,7 @@ impl PreparedNode {
         };
         let mut control = Control::new(parts).map_err(StartError)?;
         control.alarms().set_listener_faults(&listeners.faults());
-        control.alarms().set_ignored_access(&unapplied);
+        control.alarms().warn_ignored_access_settings(&unapplied);
         Ok(PreparedNode {
             name,
             peers,

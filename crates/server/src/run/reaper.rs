@@ -5,7 +5,7 @@
 use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for every child process that ends. The node starts no processes of its own that this could take away.
+/// Waits for every child process that ends. The node starts no child processes itself, so this steals no exit status.
 pub(super) async fn reap_orphans() {
     let Ok(mut ended) = signal(SignalKind::child()) else { return };
     loop {

@@ -5,7 +5,7 @@ use config::Settings;
 
 use node::control::{BusSettings, SavedState, wire_ids};
 
-/// Most shards of a node: a set of shards is one 64-bit word.
+/// Maximum number of shards of a node: a set of shards is a bit mask of 64 bits.
 const SHARDS_MAX: usize = 64;
 
 pub(super) fn shard_count(settings: &Settings) -> usize {

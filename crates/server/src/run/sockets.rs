@@ -1,5 +1,5 @@
-//! The name and the sockets of a node. They are taken before any data is opened: if another process has them, the start ends
-//! here.
+//! The name and the sockets of a node. They are taken before any data is opened, so the start ends early if another process
+//! has them.
 
 use std::net::{IpAddr, Ipv6Addr, TcpListener};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct Sockets {
     pub peers: TcpListener,
     /// In epmd mode: the registration of name and port.
     pub registration: Option<Registration>,
-    /// The sockets for clients, bound but not open.
+    /// The sockets for clients. They are bound, but accept no connections yet.
     pub listeners: Arc<Listeners>,
 }
 
@@ -29,9 +29,10 @@ impl Sockets {
         let name = NodeName::parse(&settings.node.name)
             .map_err(|_| StartError(format!("{} is no valid node name", settings.node.name)))?;
         let bus = bus_settings(settings);
-        bus.check().map_err(|why| StartError(format!("TLS between nodes cannot be used: {why}")))?;
+        bus.check_certificates()
+            .map_err(|why| StartError(format!("TLS between nodes cannot be used: {why}")))?;
         let peers = bind_for_peers(settings)?;
-        let registration = register(settings, &name, &peers).await?;
+        let registration = register_with_epmd(settings, &name, &peers).await?;
         let listeners = Arc::new(Listeners::bind(settings, shards)?);
         Ok(Sockets { name, bus, peers, registration, listeners })
     }
@@ -46,7 +47,7 @@ fn bind_for_peers(settings: &Settings) -> Result<TcpListener, StartError> {
         if settings.cluster.proto_dist == config::ProtoDist::Inet6Tcp && address.ip().is_unspecified() {
             address.set_ip(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
         }
-        match control::listen(address) {
+        match control::bind_cluster_listener(address) {
             Ok(socket) => return Ok(socket),
             Err(e) if e.kind() == std::io::ErrorKind::AddrInUse => {
                 last = address.port();
@@ -64,7 +65,7 @@ fn bind_for_peers(settings: &Settings) -> Result<TcpListener, StartError> {
 }
 
 /// In epmd mode, registers the name and the port of this node, so that peers find it.
-async fn register(
+async fn register_with_epmd(
     settings: &Settings,
     name: &NodeName,
     socket: &TcpListener,

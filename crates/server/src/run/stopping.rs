@@ -13,7 +13,7 @@ use super::RunningNode;
 use crate::stop;
 use crate::stop_progress::ProgressWriter;
 
-/// Longest times for sessions to enter the Raft log at a switch to `quorum`, and for clients to take their last bytes.
+/// Time limits for moving sessions into the Raft log at a switch to `quorum`, and for clients to read their last bytes.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
 const FLUSH_LIMIT: Duration = Duration::from_secs(4);
 
@@ -24,32 +24,32 @@ impl RunningNode {
         let limit = settings.node.stop_timeout;
         let deadline = Instant::now() + limit;
         let time_left = || deadline.saturating_duration_since(Instant::now());
-        stop::ends_within(limit);
+        stop::set_time_limit(limit);
         let was_serving = hand_over::begin_stop(&self.node);
         tracing::warn!(target: NOTICE, "the node stops");
-        service_manager::stopping(limit);
+        service_manager::notify_stopping(limit);
         self.admin.end_rebalance();
         let progress = ProgressWriter::start(&settings.node.data_dir, limit);
         let wait = settings.node.stop_wait_health_check;
         if was_serving && !wait.is_zero() {
-            stop::waits_for("the load balancer to take this node out");
+            stop::set_current_step("the load balancer to take this node out");
             progress.show(format!("Waiting {wait:?} for the load balancer to take this node out"));
             tokio::time::sleep(wait).await;
         }
 
-        stop::waits_for("discovery to take back the entry of this node");
+        stop::set_current_step("discovery to take back the entry of this node");
         if let Some(discovering) = self.discovering {
             let _ = tokio::time::timeout(time_left() / 4, discovering.stop()).await;
         }
         self.admin.abort_tasks();
 
-        stop::waits_for("sessions to be replicated");
+        stop::set_current_step("sessions to be replicated");
         let adopt_until = Instant::now() + ADOPT_LIMIT.min(time_left() / 2);
-        replica::hand_over::adopt_if_switching(&self.node.shards, &settings, adopt_until).await;
-        // The others prepare while the clients leave.
-        replica::ask(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+        replica::hand_over::replicate_before_mode_switch(&self.node.shards, &settings, adopt_until).await;
+        // Tell the other Raft replicas about the stop now, so that they prepare while the clients leave.
+        replica::ask_replica(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
 
-        stop::waits_for("other nodes to take over clients and sessions");
+        stop::set_current_step("other nodes to take over clients and sessions");
         let show = |Occupancy { connections, sessions, wills }| {
             progress.show(format!(
                 "Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"
@@ -62,10 +62,10 @@ impl RunningNode {
         }
 
         let left = stop::LAST_STEPS.min(time_left());
-        stop::ends_within(left);
-        // The members and the disk need the rest.
+        stop::set_time_limit(left);
+        // The last sixth of the time is reserved for telling the other members and for the disk.
         let send_until = Instant::now() + left * 5 / 6;
-        stop::waits_for("clients to take their last messages");
+        stop::set_current_step("clients to take their last messages");
         self.node.drain(FLUSH_LIMIT.min(left / 2)).await;
         let _ = tokio::time::timeout_at(send_until, self.gateways.stop()).await;
         let sending = spawn_local(async move { self.integration.stop().await });
@@ -75,21 +75,21 @@ impl RunningNode {
             tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
         }
 
-        stop::waits_for("other nodes to take over the replicated sessions");
-        replica::hand_over::before_stop(&self.node.shards, send_until).await;
+        stop::set_current_step("other nodes to take over the replicated sessions");
+        replica::hand_over::hand_over_vote(&self.node.shards, send_until).await;
 
-        stop::waits_for("rules, web hooks and bridges to send their last records");
+        stop::set_current_step("rules, web hooks and bridges to send their last records");
         if tokio::time::timeout_at(send_until, sending).await.is_err() {
             tracing::error!("the stop leaves no more time for buffers: their records in memory are lost");
         }
 
         self.accepting_peers.abort();
-        stop::waits_for("the other members to be told");
+        stop::set_current_step("the other members to be told");
         let _ = self.control.stop.send(());
         let _ = self.control.task.await;
         self.admin.stop().await;
 
-        stop::waits_for("the disk");
+        stop::set_current_step("the disk");
         for shard in &self.node.shards {
             shard.sender.send(ShardMessage::Stop);
         }

@@ -12,7 +12,7 @@ use store::Store;
 
 use super::{import, own_data};
 use node::alarms::Alarms;
-use node::delayed::Delayed;
+use node::delayed::DelayedStore;
 use node::ready::StartError;
 use node::registrations::RegistrationStore;
 use node::retained::RetainedStore;
@@ -22,23 +22,23 @@ pub(super) struct Storage {
     pub store: Store,
     pub disk: DiskThread,
     pub retained: Arc<RwLock<RetainedStore>>,
-    pub delayed: Arc<Delayed>,
+    pub delayed: Arc<DelayedStore>,
     pub access: AccessStore,
     pub access_control: Arc<AccessControl>,
     pub registrations: RegistrationStore,
     pub alarms: Alarms,
-    /// The stamps of all replicated records, for the clock of the cluster machine.
+    /// The timestamps of all replicated records, which initialise the hybrid logical clock of the cluster's state machine.
     pub stamps: Vec<Stamp>,
 }
 
 impl Storage {
     pub fn open(settings: &Settings) -> Result<Storage, StartError> {
-        import::check(settings).map_err(StartError)?;
+        import::check_no_import_pending(settings).map_err(StartError)?;
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
         let is_new = !own_data::exists(data_dir);
-        own_data::prepare(data_dir).map_err(StartError)?;
+        own_data::mark_unused_if_new(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
         let mut stamps = Vec::new();
@@ -47,9 +47,9 @@ impl Storage {
             stamps.push(stamp)
         });
         let retained = retained.map_err(unreadable)?;
-        let delayed = Delayed::open(&store, disk.disk(), settings.modules.max_delayed_messages);
+        let delayed = DelayedStore::open(&store, disk.disk(), settings.modules.max_delayed_messages);
         let mut delayed = delayed.map_err(unreadable)?;
-        delayed.has_copies = node::replica::is_wanted(settings);
+        delayed.has_copies = node::replica::is_replication_enabled(settings);
         let delayed = Arc::new(delayed);
         let access = AccessStore::open(&store, disk.disk(), clock.clone(), |stamp| stamps.push(stamp));
         let access = access.map_err(unreadable)?;

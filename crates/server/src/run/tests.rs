@@ -3,7 +3,7 @@
 #[path = "../../../auth/tests/back_ends/process/ports.rs"]
 mod ports;
 
-use broker::{Event, EventKind, Interception, Profile, Scope, Selector};
+use broker::{Event, EventKind, Interception, Profile, Selector, SelectorScope};
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use net::pipe::{ClientEnd, Closed};
 use node::{Admission, Observer};
@@ -32,14 +32,14 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
         let prepared = PreparedNode::new(&settings).await.expect("sockets and data");
         let (mut running, first_round) = RunningNode::start(prepared, &settings).expect("threads");
         running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await;
-        running.admit_clients(&settings, &Ready::silent(), true).await;
+        running.admit_clients(&settings, &StartupReporter::without_output(), true).await;
         tokio::time::timeout(Duration::from_secs(60), feature(&running.node)).await.expect("no step hangs");
         running.stop().await;
     });
 }
 
 fn open(node: &Node) -> Result<ClientEnd, mqtt::Reason> {
-    let (listener, _) = node.listeners.each().next().expect("a listener");
+    let (listener, _) = node.listeners.all_with_status().next().expect("a listener");
     let peer = ([127, 0, 0, 1], 7).into();
     let client = node::GatewayClient {
         peer,
@@ -108,10 +108,10 @@ struct Filter;
 
 impl Observer for Filter {
     fn selector(&self) -> Selector {
-        Selector::new(&[EventKind::Publishing], Scope::Topics(vec!["i".into()]))
+        Selector::new(&[EventKind::Publishing], SelectorScope::Topics(vec!["i".into()]))
     }
 
-    fn event(&mut self, _: &Event<'_>, _: Epoch) {}
+    fn on_event(&mut self, _: &Event<'_>, _: Epoch) {}
 
     fn intercept(&mut self, _: Profile<'_>, original: &MessageRef<'_>, _: Epoch) -> Interception {
         match original.payload {
@@ -131,7 +131,7 @@ fn an_interceptor_decides_about_each_message_of_its_topics_also_in_a_burst() {
     with_node(async |node| {
         let (subscriber, publisher) = (connect(node, b's').await, connect(node, b'p').await);
         exchange(&subscriber, b"\x82\x06\0\x01\0\x01+\0", b"\x90\x03\0\x01\0").await;
-        let filter = node.observe(Filter);
+        let filter = node.add_observer(Filter);
         filter.ask(|_| ()).await;
         exchange(&publisher, &packets(&[b"ip", b"ix", b"ir", b"ix", b"i#", b"ux"]), b"").await;
         exchange(&subscriber, b"", &packets(&[b"ip", b"oR", b"ux"])).await;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use node::ready::Ready;
+use node::ready::StartupReporter;
 use serde_json::Value;
 
 use crate::harness::{Random, fuzz};
@@ -87,9 +87,9 @@ fn start_node(root: &Path, Ports { base, .. }: &Ports) {
         std::fs::write(root.join("etc").join(file), text).unwrap();
     }
     let none: [(String, String); 0] = [];
-    let settings = config::load(root, &config::Environment::of(none)).unwrap();
+    let settings = config::load(root, &config::Environment::from_pairs(none)).unwrap();
     let (started, waiter) = std::io::pipe().unwrap();
-    let ready = Ready::pipe(std::os::fd::OwnedFd::from(waiter).into());
+    let ready = StartupReporter::to_pipe(std::os::fd::OwnedFd::from(waiter).into());
     std::thread::spawn(move || server::run::run(settings, ready).unwrap());
     assert!(std::io::read_to_string(started).unwrap().ends_with("ready\n"));
 }

@@ -79,7 +79,7 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
         }
     }
     for worker in &process.workers {
-        let (plain, groups) = worker.shard.announced();
+        let (plain, groups) = worker.shard.announced_routes();
         wanted.extend(plain.into_iter().map(|filter| plain_share(filter, worker.io.destination)));
         // The Raft log announces the members with replicated sessions.
         let groups = groups.into_iter().filter(|(_, count)| count.members > 0);
@@ -89,7 +89,7 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
     let logs = [Destination::LOG, Destination::LOG_ACKNOWLEDGED];
     let known =
         interest.iter().filter(|(_, share)| !logs.contains(&share.destination)).map(|(filter, share)| {
-            let group = share.group.map_or(String::new(), |group| interest.group(group).to_owned());
+            let group = share.group.map_or(String::new(), |group| interest.group_name(group).to_owned());
             (filter.to_owned(), share.destination, group, share.count.to_bytes())
         });
     let known: BTreeSet<Share> = known.collect();
@@ -103,7 +103,8 @@ fn plain_share(filter: &str, destination: Destination) -> Share {
 }
 
 fn group_share(key: &str, destination: Destination, count: GroupCount) -> Share {
-    let (group, filter) = broker::routes::shared(key).expect("the table has only shared filters");
+    let (group, filter) =
+        broker::routes::split_shared_filter(key).expect("the table has only shared filters");
     (filter.to_owned(), destination, group.to_owned(), count.to_bytes())
 }
 

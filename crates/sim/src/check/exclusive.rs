@@ -18,12 +18,12 @@ pub fn at_rest(world: &mut World) {
     for (n, host) in world.hosts.iter().enumerate() {
         let Some(process) = &host.process else { continue };
         let mut in_shards: Vec<_> =
-            process.workers.iter().flat_map(|worker| worker.shard.exclusive()).collect();
-        let mut claimed: Vec<_> = process.control.exclusive.held().collect();
+            process.workers.iter().flat_map(|worker| worker.shard.exclusive_filters()).collect();
+        let mut claimed: Vec<_> = process.control.exclusive.held_claims().collect();
         in_shards.sort_unstable();
         claimed.sort_unstable();
         let entries = process.control.own_tables[&EXCLUSIVE].len();
-        let rounds = process.control.exclusive.rounds();
+        let rounds = process.control.exclusive.open_round_count();
         if in_shards != claimed || entries != claimed.len() || rounds > 0 {
             found = Some(format!(
                 "n{n}: the shards have {in_shards:?}, control claims {claimed:?} in {entries} entries, {rounds} rounds"

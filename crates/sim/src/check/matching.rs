@@ -18,7 +18,7 @@ pub fn delivered(oracle: &mut Oracle, client: usize, message: u64, topic: &str, 
             .violate("matching", format!("message {message} {known:?} came on {topic} to c{client}"));
     };
     let matches = |filter: &str| {
-        let plain = broker::routes::shared(filter).map_or(filter, |(_, filter)| filter);
+        let plain = broker::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter);
         mqtt::topic::matches(plain, topic)
     };
     let session = &oracle.sessions[client];

@@ -1,6 +1,6 @@
 //! A sink with its receiver: a web server that answers each record, or a database that takes a batch as one transaction.
 
-use pipeline::{Order, Outcome, Record};
+use pipeline::{KeyOrdering, Outcome, Record};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -30,7 +30,7 @@ impl Condition {
 
 pub(super) struct Receiver {
     pub condition: Condition,
-    pub order: Order,
+    pub order: KeyOrdering,
 }
 
 impl Receiver {
@@ -38,8 +38,8 @@ impl Receiver {
     pub fn attempt(&self, batch: &[Record], rng: &mut StdRng, oracle: &mut Oracle) -> (u64, Vec<Outcome>) {
         oracle.healthy_since = None;
         let outcomes = match self.order {
-            Order::ByLane => vec![self.take(batch, rng, oracle); batch.len()],
-            Order::ByKey => {
+            KeyOrdering::ByLane => vec![self.take(batch, rng, oracle); batch.len()],
+            KeyOrdering::ByKey => {
                 // The server may close the connection after any answer.
                 let answered =
                     if rng.random_bool(0.1) { rng.random_range(1..=batch.len()) } else { batch.len() };
@@ -72,7 +72,9 @@ impl Receiver {
             Condition::Broken => Outcome::Failed(ERROR.into()),
             Condition::Flapping | Condition::Hanging if rng.random() => Outcome::Failed(ERROR.into()),
             _ if has(Kind::Poison) => Outcome::Failed(ERROR.into()),
-            _ if has(Kind::Invalid) && self.order == Order::ByLane => Outcome::BatchRejected(ERROR.into()),
+            _ if has(Kind::Invalid) && self.order == KeyOrdering::ByLane => {
+                Outcome::BatchRejected(ERROR.into())
+            }
             _ if has(Kind::Invalid) => Outcome::Rejected(ERROR.into()),
             _ => Outcome::Delivered,
         };

@@ -96,7 +96,7 @@ impl Run<'_> {
         }
         let groups: Vec<_> = hosts.filter_map(|host| Some(self.metrics(host)?.group)).collect();
         let votes = groups.iter().filter(|group| matches!(group.role, Role::Leader | Role::Voter));
-        let is_part = |group: &consensus::Report| {
+        let is_part = |group: &consensus::GroupReport| {
             let is_same = (group.generation, group.term, &group.voters)
                 == (groups[0].generation, groups[0].term, &groups[0].voters);
             is_same && group.leader.is_some() && group.role != Role::Waiting && !group.is_stuck

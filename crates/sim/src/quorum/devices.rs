@@ -1,8 +1,8 @@
 //! The clients of a run. They connect to any member, lose their connections, and report what they see to the history and the checks.
 
-use broker::Cause;
+use broker::ConnectionEndCause;
 use broker::replicated::ReplicaMetrics;
-use config::Overflow;
+use config::OverflowPolicy;
 use mqtt::{QoS, Version};
 use rand::RngExt;
 
@@ -396,9 +396,9 @@ impl Run<'_> {
     }
 
     /// Only a connection that its client still uses counts.
-    pub(super) fn connection_closed(&mut self, attempt: u64, cause: Cause) {
+    pub(super) fn connection_closed(&mut self, attempt: u64, cause: ConnectionEndCause) {
         if let Some(n) = self.devices.iter().position(|device| device.has_connection(attempt)) {
-            self.history.counts.dismissed += u64::from(cause == Cause::NoQuorum);
+            self.history.counts.dismissed += u64::from(cause == ConnectionEndCause::NoQuorum);
             self.refused(n, format!("the connection was ended by {cause:?}"));
         }
     }
@@ -409,7 +409,7 @@ impl Run<'_> {
         self.world.log(|| format!("c{n} on n{host}: {what}"));
         self.history.counts.refusals += 1;
         let is_own_fault = device.abandoned.is_recent(now)
-            || (device.role == Role::Feeder && self.plan.queue_limit.overflow == Overflow::Refuse)
+            || (device.role == Role::Feeder && self.plan.queue_limit.overflow == OverflowPolicy::Refuse)
             || (device.role == Role::Broadcaster && self.plan.replication.memory_max.is_some());
         let refusal = Refusal { client: &device.client.id, host, is_own_fault, what };
         self.troubles.update(self.world, false);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::replicated::Sessions;
 use broker::{SessionDurability, Zone};
-use config::Overflow;
+use config::OverflowPolicy;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -72,7 +72,7 @@ const FAULTS: [Fault; 17] = {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueueLimit {
     pub len: usize,
-    pub overflow: Overflow,
+    pub overflow: OverflowPolicy,
 }
 
 #[derive(Debug)]
@@ -134,7 +134,7 @@ impl Plan {
             7 if !is_pair => (vec![Fault::DamageRecord, Fault::Kill], false),
             _ => (FAULTS.to_vec(), false),
         };
-        let overflow = if rng.random() { Overflow::DropOldest } else { Overflow::Refuse };
+        let overflow = if rng.random() { OverflowPolicy::DropOldest } else { OverflowPolicy::Refuse };
         Plan {
             hosts: few_hosts
                 .or(is_pair.then_some(2))
@@ -164,7 +164,7 @@ impl Plan {
     /// In a run whose memory may be short, all other subscribers have `refuse`. So they must lose nothing.
     pub fn drops_in_shortage(&self, audience: Audience) -> bool {
         match audience {
-            Audience::Limited => self.queue_limit.overflow == Overflow::DropOldest,
+            Audience::Limited => self.queue_limit.overflow == OverflowPolicy::DropOldest,
             other => matches!(other, Audience::Crowd(_)),
         }
     }
@@ -174,7 +174,7 @@ impl Plan {
         let limit = (audience == Some(Audience::Limited)).then_some(self.queue_limit);
         let keeps_all = (self.has_stories || self.replication.memory_max.is_some())
             && !audience.is_some_and(|it| self.drops_in_shortage(it));
-        let overflow = if keeps_all { Overflow::Refuse } else { Overflow::DropOldest };
+        let overflow = if keeps_all { OverflowPolicy::Refuse } else { OverflowPolicy::DropOldest };
         Arc::new(Zone {
             session_durability,
             session_quorum_wait: self.quorum_wait,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::replicated::LetterQuery;
+use broker::replicated::DeadLetterQuery;
 use pipeline::Outcome;
 use rand::RngExt;
 
@@ -90,7 +90,7 @@ impl Run<'_> {
             1 => sink.state = State::Hanging,
             2 => sink.state = State::CutFrom(n),
             3 => self.world.tell_sink_task(n, 0, SinkInput::Reload),
-            4 => self.ask_all(LetterQuery::Resend),
+            4 => self.ask_all(DeadLetterQuery::Resend),
             5 => self.world.tell_sink_task(n, 0, SinkInput::Reconfigure),
             _ => sink.state = State::Up,
         }
@@ -125,7 +125,7 @@ impl Run<'_> {
         self.sink.iter_mut().for_each(|sink| sink.state = cut.map_or(State::Up, State::CutFrom));
         self.ask_until(
             "each record is in the sink or a dead letter",
-            LetterQuery::List { skip: 0, limit: usize::MAX },
+            DeadLetterQuery::List { skip: 0, limit: usize::MAX },
             |run| {
                 let letters = || run.tasks().flat_map(|(_, task)| &task.dead_letters);
                 assert!(letters().all(|row| row.is_bad()), "only rejected records are dead letters");
@@ -134,13 +134,13 @@ impl Run<'_> {
         );
         self.history.counts.dead_letters = self.history.missing_rows().count() as u64;
         self.sink.iter_mut().for_each(|sink| sink.is_mended = true);
-        self.ask_until("the dead letters arrive", LetterQuery::Resend, |run| {
+        self.ask_until("the dead letters arrive", DeadLetterQuery::Resend, |run| {
             run.history.missing_rows().next().is_none() && replicas::is_at_rest(run.world)
         });
     }
 
     /// Asks all nodes again and again, as the lease may move and an import may bring more dead letters.
-    fn ask_until(&mut self, what: &str, query: LetterQuery, is_done: impl Fn(&Self) -> bool) {
+    fn ask_until(&mut self, what: &str, query: DeadLetterQuery, is_done: impl Fn(&Self) -> bool) {
         let end = self.world.now + 2 * super::PATIENCE_MS;
         while !is_done(self) {
             assert!(
@@ -154,7 +154,7 @@ impl Run<'_> {
         }
     }
 
-    fn ask_all(&mut self, query: LetterQuery) {
+    fn ask_all(&mut self, query: DeadLetterQuery) {
         (0..self.plan.hosts).for_each(|n| self.world.tell_sink_task(n, 0, SinkInput::DeadLetters(query)));
     }
 

@@ -61,9 +61,13 @@ impl Run<'_> {
 
     /// Returns the number of sessions that are still in memory.
     fn adopt_all(&mut self, n: usize) -> usize {
-        self.world.hosts[n].replicated_mut().and_then(|own| own.replica_mut()).expect("the node runs").want();
+        self.world.hosts[n]
+            .replicated_mut()
+            .and_then(|own| own.replica_mut())
+            .expect("the node runs")
+            .request_replication();
         let workers = self.world.hosts[n].process.iter_mut().flat_map(|process| &mut process.workers);
-        let left = workers.map(|worker| worker.shard.adopt_all()).sum();
+        let left = workers.map(|worker| worker.shard.replicate_all_sessions()).sum();
         self.world.drain(n);
         left
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::{Cause, ConnId, ConnInfo, DropReason, Input, Zone};
+use broker::{ConnId, ConnInfo, ConnectionEndCause, DropReason, PacketInput, Zone};
 use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
 use rand::RngExt;
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Sends bytes of a node to a client.
-    pub(super) fn node_sends(&mut self, attempt: u64, bytes: Vec<u8>, cause: Option<Cause>) {
+    pub(super) fn node_sends(&mut self, attempt: u64, bytes: Vec<u8>, cause: Option<ConnectionEndCause>) {
         let delay = self.rng.random_range(1..4);
         let now = self.now;
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
@@ -115,7 +115,8 @@ impl World {
                 let io = &mut process.workers[shard].io;
                 let Some(conn) = io.conn_of(attempt) else { return };
                 if end {
-                    process.shard_input(shard, now, |shard, now, fx| shard.closed(conn, now, fx));
+                    process
+                        .shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
                     process.workers[shard].io.sockets[conn.0 as usize] = None;
                 } else if let Some(socket) = &mut io.sockets[conn.0 as usize] {
                     socket.input.extend_from_slice(bytes);
@@ -150,7 +151,7 @@ impl World {
             client_id: id.to_owned(),
             assigned: false,
             peer: std::net::SocketAddr::from(([127, 0, 0, 1], 1)),
-            listener: broker::Endpoint::named("mqtt:tcp:external"),
+            listener: broker::Endpoint::from_listener_id("mqtt:tcp:external"),
             zone,
             grant: None,
             proof: None,
@@ -192,7 +193,8 @@ impl World {
                 traffic::node_receives(self, host, message, attempt);
             }
             let bytes = if self.has_bursts { &input } else { &input[..frame.length] };
-            let used = self.take_packets(host, shard, conn, packet, Input { bytes, packet: frame.length });
+            let used =
+                self.take_packets(host, shard, conn, packet, PacketInput { bytes, packet: frame.length });
             self.keep_input(host, shard, conn, &input[used..]);
             if let (Some(message), Some(process)) = (published, &self.hosts[host].process)
                 && let Some(known) = self.oracle.messages.get_mut(&message)
@@ -224,14 +226,14 @@ impl World {
         else {
             return false;
         };
-        let blockage = rule.blockage(shard, publish.topic);
-        let is_full = blockage == Some(DropReason::BufferFull);
-        let blockage = blockage.filter(|_| !is_full || conn.0.is_multiple_of(2));
-        socket.blocked_since = blockage.map(|_| socket.blocked_since.unwrap_or(self.now));
+        let backpressure = rule.backpressure(shard, publish.topic);
+        let is_full = backpressure == Some(DropReason::BufferFull);
+        let backpressure = backpressure.filter(|_| !is_full || conn.0.is_multiple_of(2));
+        socket.blocked_since = backpressure.map(|_| socket.blocked_since.unwrap_or(self.now));
         let waits = socket.blocked_since.is_some_and(|since| {
             shard.may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now))
         });
-        shard.refuse_next_publish(blockage.filter(|_| !waits));
+        shard.refuse_next_publish(backpressure.filter(|_| !waits));
         self.reports.extend((is_full && !waits).then_some(Report::BufferFull));
         waits
     }
@@ -243,13 +245,13 @@ impl World {
         shard: usize,
         conn: ConnId,
         packet: Packet<'_>,
-        input: Input<'_>,
+        input: PacketInput<'_>,
     ) -> usize {
-        let Input { bytes, packet: mut used } = input;
+        let PacketInput { bytes, packet: mut used } = input;
         let Some((process, now)) = self.process(host) else { return used };
         let is_refused = process.shard_input(shard, now, |shard, now, fx| {
             let refused = shard.stats().durable_refused;
-            used += shard.packets(conn, packet, input, now, fx);
+            used += shard.handle_packets(conn, packet, input, now, fx);
             shard.stats().durable_refused > refused
         });
         // Before 5.0 a refusal ends the connection.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use broker::exclusive::Asker;
-use broker::holders::{Announcement, HolderChange};
+use broker::exclusive::ClaimRequester;
+use broker::holders::{HolderAnnouncement, HolderChange};
 use broker::routes::{Change, Destination, GroupCount};
-use broker::{Extent, Stamp, Ticket};
+use broker::{RouteSyncScope, Stamp, Ticket};
 use cluster::{NodeId, Now, RequestId};
 
 use super::{Event, World};
@@ -46,13 +46,19 @@ impl World {
             ControlMessage::AskExclusive { client, filters, ticket } => {
                 let control = &mut process.control;
                 let stamp = control.clock.tick(process.node.identity().id, None, now);
-                let asker = Asker { shard: shard as u16, ticket };
-                control.exclusive.ask(asker, &client, filters, stamp, &mut control.exclusive_effects);
+                let asker = ClaimRequester { shard: shard as u16, ticket };
+                control.exclusive.request_filters(
+                    asker,
+                    &client,
+                    filters,
+                    stamp,
+                    &mut control.exclusive_effects,
+                );
             }
             ControlMessage::GiveBack { filter, ticket } => {
                 let control = &mut process.control;
-                let asker = Asker { shard: shard as u16, ticket };
-                control.exclusive.give_back(asker, &filter, &mut control.exclusive_effects);
+                let asker = ClaimRequester { shard: shard as u16, ticket };
+                control.exclusive.release_filter(asker, &filter, &mut control.exclusive_effects);
             }
         }
     }
@@ -154,7 +160,7 @@ fn set_lasting(process: &mut Process, shard: usize, key: &str, on: bool) {
     let has_changed = if on { shards.insert(shard as u16) } else { shards.remove(&(shard as u16)) };
     assert!(has_changed, "a shard reports only changes: {key} {on} of shard {shard}");
     let is_lasting = !shards.is_empty();
-    if broker::routes::shared(key).is_some() {
+    if broker::routes::split_shared_filter(key).is_some() {
         process.set_own(LASTING_GROUPS, key.as_bytes(), is_lasting.then_some(&b""[..]));
     } else if control.own_tables[&ROUTES].contains_key(key.as_bytes()) {
         let value = control.route_value(key);
@@ -164,11 +170,11 @@ fn set_lasting(process: &mut Process, shard: usize, key: &str, on: bool) {
 
 /// Passes a change of the holders on to the peers.
 fn change_holders(process: &mut Process, change: HolderChange, now: Now) {
-    match process.control.holders.change(change) {
-        Some(Announcement::Entry { key, is, .. }) => {
+    match process.control.holders.apply_shard_change(change) {
+        Some(HolderAnnouncement::Entry { key, is, .. }) => {
             process.set_own(HOLDERS, &key, is.as_ref().map(|b| &b[..]))
         }
-        Some(Announcement::Move(bytes)) => {
+        Some(HolderAnnouncement::Move(bytes)) => {
             // The changes of the own tables are sent first, so that the move arrives after them.
             process.node_input(now, |node, fx| node.expire(now, fx));
             for peer in process.control.serving.keys() {
@@ -181,9 +187,9 @@ fn change_holders(process: &mut Process, change: HolderChange, now: Now) {
 }
 
 /// Tells a shard when its routes are known to all destinations of the extent.
-fn sync_routes(process: &mut Process, shard: usize, extent: Extent, ticket: Ticket, now: Now) {
+fn sync_routes(process: &mut Process, shard: usize, extent: RouteSyncScope, ticket: Ticket, now: Now) {
     let waiter = Waiter::Shard(shard, ticket);
-    if extent != Extent::Node {
+    if extent != RouteSyncScope::Node {
         // The changes of the own tables are sent first, so that the request arrives after them.
         process.node_input(now, |node, fx| node.expire(now, fx));
         let peers: Vec<NodeId> = process.control.serving.keys().copied().collect();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::exclusive::{Asker, Effect, RoundId};
+use broker::exclusive::{ClaimRequester, Effect, RoundId};
 use cluster::Now;
 
 use super::World;
@@ -25,7 +25,7 @@ impl World {
             let control = &mut process.control;
             for (round, is_complete) in finished {
                 control.rounds.remove(&round);
-                control.exclusive.known(round, is_complete, &mut control.exclusive_effects);
+                control.exclusive.finish_round(round, is_complete, &mut control.exclusive_effects);
             }
             let effects = std::mem::take(&mut control.exclusive_effects);
             if effects.is_empty() {
@@ -39,11 +39,11 @@ impl World {
                         process.set_own(EXCLUSIVE, filter.as_bytes(), is.as_deref());
                     }
                     Effect::Round(round) => start_round(process, round, now),
-                    Effect::Answer { asker: Asker { shard, ticket }, granted } => {
+                    Effect::Answer { asker: ClaimRequester { shard, ticket }, granted } => {
                         let message = ShardMessage::Exclusive { ticket, granted };
                         control.effects.push(NodeEffect::ToShard(shard.into(), message));
                     }
-                    Effect::End { asker: Asker { shard, ticket }, filter } => {
+                    Effect::End { asker: ClaimRequester { shard, ticket }, filter } => {
                         let message = ShardMessage::ExclusiveEnded { ticket, filter: filter.to_string() };
                         control.effects.push(NodeEffect::ToShard(shard.into(), message));
                     }
@@ -57,7 +57,7 @@ impl World {
         let mut all = Vec::new();
         for (n, host) in self.hosts.iter().enumerate() {
             for worker in host.process.iter().flat_map(|process| &process.workers) {
-                all.extend(worker.shard.exclusive().map(|(f, c)| (n, f.to_owned(), c.to_owned())));
+                all.extend(worker.shard.exclusive_filters().map(|(f, c)| (n, f.to_owned(), c.to_owned())));
             }
         }
         all

@@ -51,22 +51,22 @@ impl World {
         }
         let Some((process, now)) = self.process(host) else { return };
         process.shard_input(shard, now, |shard, now, fx| match message {
-            ShardMessage::Forward { from, bytes } => shard.forwarded(from, &bytes.0, fx),
-            ShardMessage::RoutesIn(ticket) => shard.routes_in(ticket, now, fx),
+            ShardMessage::Forward { from, bytes } => shard.receive_forwarded(from, &bytes.0, fx),
+            ShardMessage::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
             ShardMessage::Exclusive { ticket, granted } => {
                 shard.exclusive_answered(ticket, &granted, now, fx);
             }
             ShardMessage::ExclusiveEnded { ticket, filter } => shard.exclusive_ended(ticket, &filter, fx),
-            ShardMessage::Stored(ticket) => shard.release(ticket, mqtt::Reason::Success, now, fx),
+            ShardMessage::Stored(ticket) => shard.release_hold(ticket, mqtt::Reason::Success, now, fx),
             ShardMessage::Notices(notices) => shard.receive_notices(notices.0, now, fx),
             ShardMessage::Handoff { from, bytes } => shard.receive_handoff(from, &bytes.0, now, fx),
             ShardMessage::PeerClaim { peer, client, stamp } => {
-                shard.peer_claim(peer, &client.as_str().into(), stamp, now, fx)
+                shard.handle_peer_claim(peer, &client.as_str().into(), stamp, now, fx)
             }
-            ShardMessage::PeerRelease { peer, client } => shard.peer_release(peer, &client, now),
+            ShardMessage::PeerRelease { peer, client } => shard.handle_peer_release(peer, &client, now),
             ShardMessage::PeerInterrupted(peer) => shard.peer_interrupted(peer, fx),
             ShardMessage::PeerMasked(peer, absence) => {
-                shard.peer_masked(peer, absence, now, fx);
+                shard.handle_peer_down(peer, absence, now, fx);
                 let frames =
                     fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
                 for frame in frames.map(|(_, body)| body.concat()).collect::<Vec<_>>() {
@@ -77,10 +77,10 @@ impl World {
                 if let Some(lane) = fx.io.lanes_out.get_mut(&peer.number()) {
                     lane.renew(incarnation);
                 }
-                shard.peer_unmasked(peer, now, fx);
+                shard.handle_peer_back(peer, now, fx);
             }
             ShardMessage::PeerForgotten(peer) => {
-                shard.peer_forgotten(peer, now, fx);
+                shard.handle_peer_left(peer, now, fx);
                 fx.io.lanes_out.remove(&peer.number());
             }
         });
@@ -94,7 +94,7 @@ impl World {
             if let Some((process, now)) = self.process(host) {
                 process.answer_syncs();
                 let control = &mut process.control;
-                let abandoned = control.holders.take_abandoned(mqtt::Now(now.at));
+                let abandoned = control.holders.take_abandoned_routes(mqtt::Now(now.at));
                 abandoned.iter().for_each(|change| control.interest.apply(change));
             }
             any |= self.flush_shards(host);
@@ -168,7 +168,7 @@ impl World {
     /// Writes what has changed of a shard's sessions. Answers leave afterwards.
     fn store_sessions(&mut self, host: usize, shard: usize) {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
-        if let Some(entry) = process.workers[shard].shard.log_sessions() {
+        if let Some(entry) = process.workers[shard].shard.take_session_changes() {
             assert!(disk.sessions.entry(shard).or_default().apply(&entry.bytes), "an entry fits the log");
         }
     }
@@ -219,7 +219,7 @@ impl World {
             for (peer, slot) in &slots {
                 let lane = io.lanes_out.entry(*slot).or_insert_with(|| {
                     let mut lane = Lane::new(epoch, LANE_LIMITS);
-                    lane.renew(process.control.serving[peer]);
+                    lane.update_peer_incarnation(process.control.serving[peer]);
                     LaneOut { peer: *peer, lane, stream: None, dialling: false, retry_at: at }
                 });
                 if lane.stream.is_none() && !lane.dialling && lane.retry_at <= at {

@@ -1,7 +1,7 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replicated::{BufferAnswer, Output, standings};
-use cluster::{LinkState, Wipe};
+use broker::replicated::{BufferAnswer, ReplicaOutput, member_standings};
+use cluster::{LinkState, WipeReason};
 use consensus::{Effect, Fork, NodeKey};
 use pipeline::Time;
 use rand::RngExt;
@@ -30,7 +30,10 @@ impl World {
     pub fn admits_clients(&self, host: usize) -> bool {
         let Some(Process { node, replicated, .. }) = &self.hosts[host].process else { return false };
         replicated.as_ref().is_none_or(|own| {
-            own.is_open && own.stop.is_none() && node.vacancy().is_none() && !node.awaits_map(RETAINED)
+            own.is_open
+                && own.stop.is_none()
+                && node.replaced_member().is_none()
+                && !node.awaits_map(RETAINED)
         })
     }
 
@@ -75,7 +78,7 @@ impl World {
             return;
         }
         let (identity, others) =
-            (node.identity(), standings(node).map(|(member, standing)| (member.id, standing)));
+            (node.identity(), member_standings(node).map(|(member, standing)| (member.id, standing)));
         let view = View { own: identity.id, incarnation: identity.incarnation, others: others.collect() };
         if own.told.replace(view.clone()).as_ref() != Some(&view) {
             self.tell_replica(host, self.shards, ReplicaInput::View(view));
@@ -90,8 +93,8 @@ impl World {
             if process.busy_until(shard) > now.at {
                 continue;
             }
-            while process.workers[shard].shard.has_unopened() && self.rng.random() {
-                any |= process.shard_input(shard, now, |shard, now, fx| shard.open_next(now, fx));
+            while process.workers[shard].shard.has_unopened_sessions() && self.rng.random() {
+                any |= process.shard_input(shard, now, |shard, now, fx| shard.open_next_session(now, fx));
             }
             match (process.workers[shard].shard.take_batch(mqtt::Now(now.at)), &mut process.replicated) {
                 (Some(batch), Some(own)) if shard == 0 => own.submit(batch, log_now),
@@ -123,14 +126,14 @@ impl World {
             (ReplicaInput::Batch(batch), _) => own.submit(batch, now),
             (ReplicaInput::Routes(changes), replica) => {
                 changes.iter().for_each(|change| control.interest.apply(change));
-                replica.into_iter().for_each(|replica| replica.routes_in());
+                replica.into_iter().for_each(|replica| replica.on_routes_visible());
             }
             (ReplicaInput::Synced(address), Some(replica)) => {
                 disk.journal.sync(address);
-                replica.synced(address);
+                replica.on_synced(address);
             }
             (ReplicaInput::Read(ticket, read), Some(replica)) => {
-                replica.was_read(ticket, disk.journal.read(&read))
+                replica.on_read_done(ticket, disk.journal.read(&read))
             }
             (ReplicaInput::CheckpointWritten(ticket, is_done), Some(replica)) => {
                 replica.checkpoint_written(ticket, is_done, now)
@@ -146,7 +149,11 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, host: usize, Output { effects, notices, routes, imported }: Output) {
+    fn carry_out(
+        &mut self,
+        host: usize,
+        ReplicaOutput { effects, notices, routes, imported }: ReplicaOutput,
+    ) {
         effects.into_iter().for_each(|effect| self.replica_effect(host, effect));
         self.continue_import(host, imported);
         if !routes.is_empty() {
@@ -206,14 +213,14 @@ impl World {
             other
                 .replicated()
                 .and_then(|own| own.told.as_ref())
-                .is_some_and(|view| NodeKey::of(view.own.0) == to)
+                .is_some_and(|view| NodeKey::from_uuid(view.own.0) == to)
         };
         let loss = self.hosts.iter().find(is_receiver).map_or(0.0, |other| other.frame_loss);
         let Some(process) = self.hosts[host].process.as_mut().filter(|_| !self.rng.random_bool(loss)) else {
             return;
         };
         let mut lanes = process.workers[0].io.lanes_out.values_mut();
-        if let Some(out) = lanes.find(|out| NodeKey::of(out.peer.0) == to && out.stream.is_some()) {
+        if let Some(out) = lanes.find(|out| NodeKey::from_uuid(out.peer.0) == to && out.stream.is_some()) {
             let _ = out.lane.push(REPLICA, frame);
         }
     }
@@ -231,7 +238,9 @@ impl World {
         if imported > 0 {
             disk.journal.set_aside.remove(0);
         } else if let Some(replica) = own.replica.as_mut().filter(|replica| replica.may_import()) {
-            for proposal in disk.journal.import(replica.sessions().known()).into_iter().chain([Vec::new()]) {
+            for proposal in
+                disk.journal.import(replica.sessions().surviving_queues()).into_iter().chain([Vec::new()])
+            {
                 replica.import(proposal);
                 own.importing += 1;
             }
@@ -297,14 +306,14 @@ impl World {
     }
 
     /// Ends the replica of a node that changes its cluster. A node that joins takes its sessions and delayed messages along.
-    pub(super) fn wipe_replica(&mut self, host: usize, why: &Wipe) {
+    pub(super) fn wipe_replica(&mut self, host: usize, why: &WipeReason) {
         if self.hosts[host].replicated().is_none() {
             return;
         }
         self.hosts[host].replicated_mut().into_iter().for_each(|own| own.busy_until = 0);
         self.serve_shards(host);
         self.flush_replica_inputs(host);
-        let import = matches!(why, Wipe::Join(_)).then(Fork::default);
+        let import = matches!(why, WipeReason::Join(_)).then(Fork::default);
         let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host]
         else {
             return;

@@ -1,6 +1,6 @@
 //! Reports of the world to a run that has clients and a sink of its own.
 
-use broker::Cause;
+use broker::ConnectionEndCause;
 
 use crate::rule::Row;
 
@@ -18,7 +18,7 @@ pub enum Report {
     /// A node has ended a connection.
     Closed {
         attempt: u64,
-        cause: Cause,
+        cause: ConnectionEndCause,
     },
     /// A node has refused the message with this payload, and has kept the connection. The client may never hear of it.
     Refused(Vec<u8>),

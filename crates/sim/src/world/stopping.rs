@@ -1,7 +1,7 @@
 //! The orderly stop of a node with a replica, in the steps of `server/src/run/stopping.rs`. A node that leaves its cluster hands over
 //! its vote in the same way.
 
-use broker::Eviction;
+use broker::EvictionOptions;
 use broker::routes::Destination;
 use cluster::Command;
 
@@ -76,7 +76,8 @@ impl World {
         let Some((process, now)) = self.process(host) else { return true };
         let peers = staying.iter().filter(|peer| process.control.serving.contains_key(peer));
         let recipients: Vec<_> = peers.map(|peer| Destination::peer(process.control.slots[peer])).collect();
-        let eviction = Eviction { is_stop: true, server_reference: None, will_grace_secs: WILL_GRACE_SECS };
+        let eviction =
+            EvictionOptions { is_stop: true, server_reference: None, will_grace_secs: WILL_GRACE_SECS };
         let left = (0..process.workers.len()).filter(|_| !recipients.is_empty()).map(|shard| {
             process.shard_input(shard, now, |shard, now, fx| {
                 shard.evict_clients(usize::MAX, &eviction, now, fx);

@@ -1,7 +1,7 @@
 //! Streams between nodes: dials, handshakes, arriving segments, and the end of a stream.
 
 use broker::routes::Destination;
-use cluster::bus::handshake::{Handshake, Local, Peer, Progress, Purpose};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, Peer, Progress};
 use cluster::bus::lane::Lane;
 use cluster::{Cause, DialId, Identity, LinkId, NodeName, Now};
 use rand::RngExt;
@@ -97,7 +97,7 @@ impl World {
                     replicated.frames.extend(frames.replica.into_iter().map(|frame| (peer, frame)));
                 }
                 for frame in frames.forwarded {
-                    process.shard_input(shard, now, |shard, _, fx| shard.forwarded(from, &frame, fx));
+                    process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(from, &frame, fx));
                 }
             }
         }
@@ -146,15 +146,28 @@ impl World {
         }
     }
 
-    fn local(&self, host: usize) -> Option<Local> {
+    fn local(&self, host: usize) -> Option<HandshakeIdentity> {
         let process = self.hosts[host].process.as_ref()?;
         let Identity { id, name, incarnation, cluster } = process.identity();
         let cookies = vec![b"cookie".to_vec()];
-        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, standing: Default::default() })
+        Some(HandshakeIdentity {
+            id,
+            name,
+            incarnation,
+            cluster,
+            cookies,
+            capabilities: 1,
+            standing: Default::default(),
+        })
     }
 
     /// Runs the real handshake between two nodes, without delay.
-    fn handshake(&mut self, from: usize, name: &NodeName, purpose: Purpose) -> Result<Handshaken, Cause> {
+    fn handshake(
+        &mut self,
+        from: usize,
+        name: &NodeName,
+        purpose: ConnectionPurpose,
+    ) -> Result<Handshaken, Cause> {
         let to = self.hosts.iter().position(|host| host.name == *name).ok_or(Cause::NodeDown)?;
         let (ours, theirs) = (self.local(from), self.local(to));
         let (Some(ours), Some(theirs)) = (ours, theirs) else { return Err(Cause::NodeDown) };
@@ -194,8 +207,11 @@ impl World {
             let event = Event::Dialled { host, run, dial, name: name.clone(), timed_out: true };
             return self.push(self.now + DIAL_LIMIT, event);
         }
-        let result =
-            if timed_out { Err(Cause::TimedOut) } else { self.handshake(host, name, Purpose::Control) };
+        let result = if timed_out {
+            Err(Cause::TimedOut)
+        } else {
+            self.handshake(host, name, ConnectionPurpose::Control)
+        };
         match result {
             Err(cause) => {
                 let Some((process, now)) = self.process(host) else { return };
@@ -234,7 +250,7 @@ impl World {
             let event = Event::LaneDialled { host, run, shard, slot, timed_out: true };
             return self.push(self.now + DIAL_LIMIT, event);
         }
-        let purpose = Purpose::Data(shard as u16);
+        let purpose = ConnectionPurpose::Data(shard as u16);
         let result = if timed_out { Err(Cause::TimedOut) } else { self.handshake(host, &name, purpose) };
         let Some(result) = result.ok().filter(|result| result.dialled.id == peer) else {
             return self.lane_failed(host, shard, slot);

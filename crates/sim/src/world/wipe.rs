@@ -1,6 +1,6 @@
 //! A node that joins or leaves a cluster deletes all its data.
 
-use cluster::Wipe;
+use cluster::WipeReason;
 
 use super::{Event, World};
 use crate::control::{CLIENTS, RetainedStore, ShardMessage};
@@ -8,7 +8,7 @@ use crate::network::Role;
 
 impl World {
     /// Deletes everything that a node has: the sessions and tables first, through their usual effects, then the rest.
-    pub(super) fn wipe(&mut self, host: usize, why: &Wipe) {
+    pub(super) fn wipe(&mut self, host: usize, why: &WipeReason) {
         self.disturb(format!("n{host} is wiped: {why:?}"));
         self.oracle.node_lost(host, self.now, true);
         self.oracle.retained.clear();
@@ -44,9 +44,9 @@ impl World {
         control.waiters.clear();
         control.sync_requests.clear();
         control.store = RetainedStore::default();
-        process.node_input(now, |node, fx| node.wiped(now, fx));
+        process.node_input(now, |node, fx| node.finish_wipe(now, fx));
         for (key, value) in &process.control.own_tables[&CLIENTS] {
-            process.node.changed(CLIENTS, key, None, Some(value));
+            process.node.record_table_change(CLIENTS, key, None, Some(value));
         }
         self.hosts[host].disk.retained.clear();
         let streams = self.streams_with(|end| end.host == host && !matches!(end.role, Role::Control(_)));

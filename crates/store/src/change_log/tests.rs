@@ -58,7 +58,7 @@ fn a_damaged_byte_costs_only_its_record_and_is_reported_once() {
     let data = Data::new();
     let (mut log, _) = data.open().expect("opens");
     ["a", "b", "c"].iter().for_each(|key| append(&mut log, key, b""));
-    let path = log.name.within(&log.path);
+    let path = log.name.path_in(&log.path);
     let intact = fs::read(&path).expect("reads");
     for at in intact.len() / 3..intact.len() / 3 * 2 {
         let mut bytes = intact.clone();

@@ -1,4 +1,4 @@
-//! The files of a journal by their addresses. The threads that write, read and compact share it.
+//! The catalog of journal files, indexed by address. The writer, reader and compaction threads share it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,23 +12,23 @@ use parking_lot::{Mutex, RwLock};
 
 use super::SEGMENT_BYTES;
 
-/// Obsolete segments that are kept to be written over.
+/// Maximum number of obsolete segment files that are kept for reuse.
 const SPARE_FILES: usize = 5;
 
 pub struct Catalog {
     pub(super) dir: PathBuf,
-    /// By their first addresses.
-    pub(super) files: Mutex<BTreeMap<u64, Entry>>,
+    /// The journal files, keyed by their first address.
+    pub(super) files: Mutex<BTreeMap<u64, JournalFile>>,
     spare: Mutex<Vec<PathBuf>>,
-    /// Held by readers, so that no file goes while they use it.
+    /// Readers hold this lock, so that no file is removed while they use it.
     pub(super) reading: RwLock<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct JournalFile {
     pub start: u64,
     pub end: u64,
-    /// `None`: the file is packed.
+    /// The checksum salt of a segment; `None` for a packed (compacted) file.
     pub salt: Option<u64>,
     pub bytes: u64,
 }
@@ -38,16 +38,16 @@ impl Catalog {
     pub fn open(dir: &Path) -> io::Result<Catalog> {
         let (files, spare, reading) = Default::default();
         let (catalog, mut found) = (Catalog { dir: dir.to_owned(), files, spare, reading }, Vec::new());
-        for name in names(dir)? {
+        for name in file_names(dir)? {
             let (path, mut parts) = (dir.join(&name), name.split('-'));
             let (kind, bytes) = (parts.next(), fs::metadata(&path)?.len());
             match (kind, [(); 2].map(|()| u64::from_str_radix(parts.next()?, 16).ok())) {
                 (Some("log"), [Some(start), salt @ Some(_)]) => {
-                    found.push(Entry { start, end: start.saturating_add(bytes), salt, bytes })
+                    found.push(JournalFile { start, end: start.saturating_add(bytes), salt, bytes })
                 }
                 (Some("packed"), _) if bytes == 0 => remove(&path)?,
                 (Some("packed"), [Some(start), Some(end)]) => {
-                    found.push(Entry { start, end, salt: None, bytes })
+                    found.push(JournalFile { start, end, salt: None, bytes })
                 }
                 (Some("spare" | "new"), _) => remove(&path)?,
                 _ => {}
@@ -66,13 +66,13 @@ impl Catalog {
         Ok(catalog)
     }
 
-    pub(super) fn path(&self, Entry { start, end, salt, .. }: Entry) -> PathBuf {
+    pub(super) fn path(&self, JournalFile { start, end, salt, .. }: JournalFile) -> PathBuf {
         let (kind, second) = salt.map_or(("packed", end), |salt| ("log", salt));
         self.dir.join(format!("{kind}-{start:016x}-{second:016x}"))
     }
 
-    /// Adds or updates the last file. The one before it may have stale bytes at its end.
-    pub(super) fn push(&self, entry: Entry) {
+    /// Adds or updates the last file, and trims the range of the previous file, which may have stale bytes at its end.
+    pub(super) fn push(&self, entry: JournalFile) {
         let mut files = self.files.lock();
         if let Some((_, before)) = files.range_mut(..entry.start).next_back() {
             before.end = before.end.min(entry.start);
@@ -80,11 +80,11 @@ impl Catalog {
         files.insert(entry.start, entry);
     }
 
-    /// The files that have a part of a range.
-    pub(super) fn covering(&self, range: &Range<u64>) -> Vec<Entry> {
+    /// Returns the files that overlap an address range.
+    pub(super) fn files_overlapping(&self, range: &Range<u64>) -> Vec<JournalFile> {
         let files = self.files.lock();
         let earlier = files.range(..range.end).rev().map(|(_, entry)| *entry);
-        let mut found: Vec<Entry> = earlier.take_while(|entry| entry.end > range.start).collect();
+        let mut found: Vec<JournalFile> = earlier.take_while(|entry| entry.end > range.start).collect();
         found.reverse();
         found
     }
@@ -98,26 +98,26 @@ impl Catalog {
     }
 
     /// Opens the next segment, in a spare file if there is one.
-    pub(super) fn create(&self, start: u64, salt: u64) -> io::Result<(File, Entry)> {
+    pub(super) fn create_segment(&self, start: u64, salt: u64) -> io::Result<(File, JournalFile)> {
         crate::create_private_folder(&self.dir)?;
         let without_records = self.files.lock().get(&start).copied();
         if let Some(entry) = without_records {
             remove(&self.path(entry))?;
-            self.sync_names()?;
+            self.sync_directories()?;
         }
-        let entry = Entry { start, end: start, salt: Some(salt), bytes: 0 };
+        let entry = JournalFile { start, end: start, salt: Some(salt), bytes: 0 };
         let (path, spare) = (self.path(entry), self.spare.lock().pop());
-        // A backup may have a link to the file. It cannot get one after the renaming.
+        // Do not overwrite a spare file that a backup has hard-linked. No backup can link it after the rename.
         if spare.is_some_and(|spare| fs::rename(spare, &path).is_ok()) && fs::metadata(&path)?.nlink() > 1 {
             remove(&path)?;
         }
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path)?;
         let bytes = file.metadata()?.len();
-        Ok((file, Entry { bytes, ..entry }))
+        Ok((file, JournalFile { bytes, ..entry }))
     }
 
-    /// Gives up a file that is not in the list any more.
-    pub(super) fn retire(&self, entry: Entry) -> io::Result<()> {
+    /// Deletes a file that is no longer in the catalog, or keeps it as a spare for reuse.
+    pub(super) fn recycle_or_remove(&self, entry: JournalFile) -> io::Result<()> {
         let is_usual = entry.salt.is_some() && (SEGMENT_BYTES..2 * SEGMENT_BYTES).contains(&entry.bytes);
         let (path, spare) = (self.path(entry), self.dir.join(format!("spare-{:016x}", entry.start)));
         if is_usual && self.spare.lock().len() < SPARE_FILES && fs::rename(&path, &spare).is_ok() {
@@ -138,34 +138,36 @@ impl Catalog {
             return Ok(());
         }
         super::checkpoint::COPIES.iter().try_for_each(|name| remove(&self.dir.join(name)))?;
-        self.sync_names()?;
+        self.sync_directories()?;
         let files = std::mem::take(&mut *self.files.lock());
         files.into_values().try_for_each(|entry| remove(&self.path(entry)))?;
         self.remove_spare_files()?;
-        self.sync_names()
+        self.sync_directories()
     }
 
-    pub(super) fn sync_names(&self) -> io::Result<()> {
+    pub(super) fn sync_directories(&self) -> io::Result<()> {
         self.dir.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
     }
 }
 
-/// Makes the directory `to` with links to the files of a journal. It fails if one is removed or renamed meanwhile.
-pub fn link(from: &Path, to: &Path) -> io::Result<()> {
+/// Creates the directory `to` with hard links to the journal files. Fails if a file is removed or renamed meanwhile.
+pub fn hard_link_journal(from: &Path, to: &Path) -> io::Result<()> {
     crate::create_private_folder(to)?;
-    for name in names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-")) {
+    for name in
+        file_names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-"))
+    {
         let (from, to) = (from.join(name), to.join(name));
         if fs::hard_link(&from, &to).is_err() {
             fs::copy(&from, &to)?;
             File::open(&to)?.sync_all()?;
-            // A file is renamed before it is written over.
+            // Check that the source still exists: a segment is renamed before it is overwritten for reuse.
             fs::metadata(&from)?;
         }
     }
     File::open(to)?.sync_all()
 }
 
-pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn file_names(dir: &Path) -> io::Result<Vec<String>> {
     let entries: Vec<fs::DirEntry> =
         if dir.try_exists()? { fs::read_dir(dir)?.collect::<io::Result<_>>()? } else { Vec::new() };
     let files = entries.into_iter().filter(|entry| !entry.path().is_dir());

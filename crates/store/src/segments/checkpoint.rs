@@ -1,4 +1,4 @@
-//! The checkpoint of a journal, in two equal files. Each has records that are numbered from 1, and an end mark.
+//! The checkpoint of a journal, stored in two identical files. Each has records numbered from 1, and an end mark.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -12,7 +12,7 @@ use super::record::{self, HEADER_BYTES};
 
 pub(super) const COPIES: [&str; 2] = ["checkpoint-a", "checkpoint-b"];
 
-/// A checkpoint that is being written. Its files go unless it is committed.
+/// A checkpoint that is being written. Its files are deleted on drop unless it was committed.
 pub struct NewCheckpoint {
     files: Vec<(PathBuf, File)>,
     pieces: u64,
@@ -26,7 +26,7 @@ impl NewCheckpoint {
         Ok(NewCheckpoint { files: files.collect::<io::Result<_>>()?, pieces: 0 })
     }
 
-    /// `piece` is not empty.
+    /// Appends a piece of the checkpoint to both files. `piece` must not be empty: an empty record is the end mark.
     pub fn add(&mut self, piece: &[u8]) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(HEADER_BYTES + piece.len());
         self.pieces += 1;
@@ -41,25 +41,25 @@ impl NewCheckpoint {
             .iter()
             .zip(COPIES)
             .try_for_each(|((path, _), name)| fs::rename(path, catalog.dir.join(name)))?;
-        catalog.sync_names()
+        catalog.sync_directories()
     }
 }
 
 impl Drop for NewCheckpoint {
     fn drop(&mut self) {
-        // The next start removes them otherwise.
+        // Ignore errors: the next start removes any files that are left.
         self.files.iter().for_each(|(path, _)| drop(remove(path)));
     }
 }
 
-/// The pieces of a checkpoint. They end with an error if it is damaged.
-pub struct Pieces {
+/// An iterator over the pieces of a checkpoint. It yields an error if the checkpoint is damaged.
+pub struct CheckpointReader {
     file: File,
     offset: u64,
     count: u64,
 }
 
-impl Iterator for Pieces {
+impl Iterator for CheckpointReader {
     type Item = io::Result<Vec<u8>>;
 
     fn next(&mut self) -> Option<io::Result<Vec<u8>>> {
@@ -74,11 +74,11 @@ impl Iterator for Pieces {
 }
 
 impl Catalog {
-    /// An intact copy of the checkpoint, and the number of damaged ones. The other copy is made equal to it: a crash may have left
-    /// one old and one new, and only one of them fits the records that follow.
-    pub fn checkpoint(&self) -> io::Result<(Option<Pieces>, usize)> {
+    /// Returns an intact copy of the checkpoint, and the number of damaged copies. It overwrites the other copy if that
+    /// differs: a crash may have left one old and one new copy, and only one of them matches the records that follow.
+    pub fn open_checkpoint(&self) -> io::Result<(Option<CheckpointReader>, usize)> {
         let paths = COPIES.map(|name| self.dir.join(name));
-        let open = |path| File::open(path).map(|file| Pieces { file, offset: 0, count: 0 });
+        let open = |path| File::open(path).map(|file| CheckpointReader { file, offset: 0, count: 0 });
         let digest = |path| open(path)?.try_fold(0, |sum, piece| Ok(xxh3_64_with_seed(&piece?, sum)));
         let digests: [Result<u64, ErrorKind>; 2] =
             paths.each_ref().map(|path| digest(path).map_err(|e: io::Error| e.kind()));
@@ -93,7 +93,7 @@ impl Catalog {
         if digests[0] != digests[1] {
             let other = &paths[1 - good];
             remove(other)?;
-            // A full disk leaves one copy until the next checkpoint.
+            // Ignore errors: on a full disk there is only one copy until the next checkpoint.
             let _ = fs::copy(&paths[good], other).and_then(|_| File::open(other)?.sync_data());
         }
         Ok((Some(open(&paths[good])?), damaged))

@@ -1,56 +1,56 @@
-//! Compaction. A file without live bytes is removed. Neighbours that are less than half live become one *packed* file, in which the
-//! live bytes keep their addresses. It has an index record, the bytes, the same record again, and the offset of that (8 bytes). The
-//! index has the beginning and the end of each extent.
+//! Compaction of the journal. A file without live bytes is removed. Adjacent files that are less than half live are merged
+//! into one *packed* file, in which the live bytes keep their addresses. A packed file has an index record, the bytes, a
+//! copy of the index, and the offset of that copy (8 bytes). The index lists the start and end of each extent.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
-use super::catalog::{Catalog, Entry, create_new, remove};
-use super::reader::{intersection, read_some, record_at};
+use super::catalog::{Catalog, JournalFile, create_new, remove};
+use super::reader::{intersection, read_until_full_or_eof, record_at};
 use super::{SEGMENT_BYTES, record};
 
-/// The number of an index record.
+/// The record number that marks the index record of a packed file.
 const INDEX: u64 = 1;
-/// Bytes of an extent in both indices.
+/// Bytes that one extent takes in the two copies of the index together.
 const EXTENT_BYTES: u64 = 32;
-/// A file with fewer bytes is merged with its neighbours although it is live.
+/// A file smaller than this is merged with its neighbours, even if most of it is live.
 const SMALL_BYTES: u64 = 256 << 10;
-/// Files that one call writes, whether or not other work waits.
+/// Minimum number of packed files that one compaction call may write before it yields to other work.
 const FILES_MIN: usize = 8;
 
-/// Files that become one.
+/// Adjacent journal files that are merged into one packed file.
 #[derive(Default)]
-struct Run {
-    files: Vec<Entry>,
+struct FilesToMerge {
+    files: Vec<JournalFile>,
     extents: Vec<Range<u64>>,
     bytes: u64,
 }
 
 impl Catalog {
-    /// Gives up the bytes `before` an address, except the `live` ones, which are sorted. It leaves the rest of the copying to the next
-    /// call when `must_yield`.
+    /// Frees the bytes below the address `before`, except for the sorted `live` ranges. If `must_yield` returns true, the
+    /// remaining copying is left to the next call.
     pub fn compact(
         &self,
         before: u64,
         live: &[Range<u64>],
         mut must_yield: impl FnMut() -> bool,
     ) -> io::Result<()> {
-        let mut files: Vec<Entry> = self.files.lock().values().copied().collect();
-        // The last file tells a start where the journal ends.
+        let mut files: Vec<JournalFile> = self.files.lock().values().copied().collect();
+        // Never compact the last file: at start-up it shows where the journal ends.
         files.pop();
-        let (mut runs, mut open, mut last_end) = (Vec::new(), Run::default(), 0);
+        let (mut runs, mut open, mut last_end) = (Vec::new(), FilesToMerge::default(), 0);
         for entry in files.into_iter().take_while(|entry| entry.end <= before) {
             let later = &live[live.partition_point(|extent| extent.end <= entry.start)..];
             let own = later.iter().take_while(|extent| extent.start < entry.end);
             let own = own.map(|extent| intersection(extent, &(entry.start..entry.end)));
             let bytes: u64 = own.clone().map(|extent| extent.end - extent.start + EXTENT_BYTES).sum();
             if bytes == 0 {
-                self.replace(&[entry], None)?;
+                self.replace_files(&[entry], None)?;
                 continue;
             }
             let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
-            // The bytes of a lost file must keep their place between two files.
+            // Do not merge across a lost file with live bytes: its address range must stay free for a repair.
             let gap = live.partition_point(|extent| extent.end <= last_end);
             let follows_loss =
                 last_end < entry.start && live.get(gap).is_some_and(|extent| extent.start < entry.start);
@@ -64,55 +64,60 @@ impl Catalog {
                 open.bytes += bytes;
             }
         }
-        let pays = |run: &Run| run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES);
+        let pays = |run: &FilesToMerge| {
+            run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES)
+        };
         let runs = runs.into_iter().chain([open]).filter(pays).enumerate();
         runs.take_while(|(done, _)| *done < FILES_MIN || !must_yield())
-            .try_for_each(|(_, run)| self.pack(&run))
+            .try_for_each(|(_, run)| self.write_packed_file(&run))
     }
 
-    fn pack(&self, Run { files, extents, .. }: &Run) -> io::Result<()> {
+    fn write_packed_file(&self, FilesToMerge { files, extents, .. }: &FilesToMerge) -> io::Result<()> {
         let path = self.dir.join("new-packed");
         let write = |file| {
-            write(&file, extents, |some| self.read(some)).and_then(|bytes| file.sync_data().map(|()| bytes))
+            write_extents(&file, extents, |some| self.read(some))
+                .and_then(|bytes| file.sync_data().map(|()| bytes))
         };
         let bytes = create_new(&path).and_then(write).inspect_err(|_| drop(remove(&path)))?;
-        let entry = Entry { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
+        let entry = JournalFile { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
         fs::rename(&path, self.path(entry))?;
-        self.sync_names()?;
-        self.replace(files, Some(entry))
+        self.sync_directories()?;
+        self.replace_files(files, Some(entry))
     }
 
-    /// Adds bytes between two files. The next compaction merges such files.
+    /// Stores repaired bytes as a new file in the address gap between two files. The next compaction merges such files.
     pub(super) fn fill_gap(&self, start: u64, bytes: &[u8]) -> io::Result<()> {
         let range = start..start + bytes.len() as u64;
-        let is_before = |entry: &Entry| entry.salt.is_some() && entry.start < start;
-        if self.covering(&range).iter().all(is_before)
+        let is_before = |entry: &JournalFile| entry.salt.is_some() && entry.start < start;
+        if self.files_overlapping(&range).iter().all(is_before)
             && self.files.lock().range(range.end..).next().is_some()
         {
             let (entry, path) =
-                (Entry { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
-            let bytes = write(&create_new(&path)?, &[range], |_| Ok(vec![bytes.to_vec()]))?;
+                (JournalFile { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
+            let bytes = write_extents(&create_new(&path)?, &[range], |_| Ok(vec![bytes.to_vec()]))?;
             fs::rename(path, self.path(entry))?;
-            self.push(Entry { bytes, ..entry });
+            self.push(JournalFile { bytes, ..entry });
         }
         Ok(())
     }
 
-    fn replace(&self, old: &[Entry], new: Option<Entry>) -> io::Result<()> {
+    fn replace_files(&self, old: &[JournalFile], new: Option<JournalFile>) -> io::Result<()> {
         {
             let (_no_readers, mut files) = (self.reading.write(), self.files.lock());
             old.iter().for_each(|entry| _ = files.remove(&entry.start));
-            // A gap may have been filled meanwhile. The next start removes that file.
+            // Drop the files that filled a gap in this range during the compaction. The next start deletes them from disk.
             new.iter().for_each(|new| files.retain(|start, _| !(new.start..new.end).contains(start)));
             files.extend(new.map(|new| (new.start, new)));
         }
         let new = new.map(|new| self.path(new));
-        old.iter().filter(|entry| Some(self.path(**entry)) != new).try_for_each(|entry| self.retire(*entry))
+        old.iter()
+            .filter(|entry| Some(self.path(**entry)) != new)
+            .try_for_each(|entry| self.recycle_or_remove(*entry))
     }
 }
 
-/// Returns the size of the file.
-fn write(
+/// Writes the index and the extents of a packed file. Returns the size of the file.
+fn write_extents(
     file: &File,
     extents: &[Range<u64>],
     read: impl Fn(&[Range<u64>]) -> io::Result<Vec<Vec<u8>>>,
@@ -134,11 +139,11 @@ fn write(
 }
 
 /// The extents of a packed file, with their offsets.
-pub(super) fn index(file: &File) -> io::Result<Vec<(Range<u64>, u64)>> {
+pub(super) fn read_index(file: &File) -> io::Result<Vec<(Range<u64>, u64)>> {
     let mut index = record_at(file, 0, INDEX)?;
     if index.is_none() {
         let (mut offset, size) = ([0; 8], file.metadata()?.len());
-        read_some(file, &mut offset, size.saturating_sub(8))?;
+        read_until_full_or_eof(file, &mut offset, size.saturating_sub(8))?;
         index = record_at(file, u64::from_be_bytes(offset).min(size), INDEX)?;
     }
     let index = index.unwrap_or_default();

@@ -1,5 +1,6 @@
-//! A record: a checksum (8 bytes), a number (8), its length (4) and its bytes; numbers are big endian. The checksum covers the rest and
-//! begins with the salt of the file, so that nobody can publish bytes that look like a record. One without bytes is an *end mark*.
+//! The record format: checksum (8 bytes), number (8), length (4) and body, all big endian. The checksum covers the rest and
+//! is seeded with the file's salt, so that no client can publish bytes that look like a record. A record with an empty body
+//! is an *end mark*.
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
@@ -15,7 +16,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl A
     sum.copy_from_slice(&xxh3_64_with_seed(rest, salt).to_be_bytes());
 }
 
-/// The same without the bytes of the record, which have to follow.
+/// Encodes only the header of a record. The caller must write the record's body after it.
 pub(super) fn encode_header(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl AsRef<[u8]>]) {
     let (mut sum, pieces) = (Xxh3::with_seed(salt), record.iter().map(AsRef::as_ref));
     let length = pieces.clone().map(<[u8]>::len).sum::<usize>() as u32;
@@ -25,23 +26,24 @@ pub(super) fn encode_header(out: &mut Vec<u8>, salt: u64, number: u64, record: &
     out.extend(sum.digest().to_be_bytes().into_iter().chain(fields));
 }
 
-/// The number and the length that a header claims.
-pub(crate) fn header(bytes: &[u8]) -> Option<(u64, usize)> {
+/// Returns the record number and the body length from a header, without verifying the checksum.
+pub(crate) fn parse_header(bytes: &[u8]) -> Option<(u64, usize)> {
     let (number, rest) = bytes.get(8..)?.split_first_chunk()?;
     Some((u64::from_be_bytes(*number), u32::from_be_bytes(*rest.first_chunk()?) as usize))
 }
 
-/// The record at the beginning of `bytes`, if it is intact. The search behind damage must not compute a checksum at every byte, so
-/// its number has to be plausible.
+/// Parses the record at the start of `bytes`, if it is intact. `is_plausible` checks the record number first, so that a
+/// search after a damaged part does not compute a checksum at every byte.
 pub(crate) fn parse(bytes: &[u8], salt: u64, is_plausible: impl Fn(u64) -> bool) -> Option<(u64, &[u8])> {
-    let (number, length) = header(bytes).filter(|header| *header != (0, 0) && is_plausible(header.0))?;
+    let (number, length) =
+        parse_header(bytes).filter(|header| *header != (0, 0) && is_plausible(header.0))?;
     let (sum, checked) = bytes.get(..HEADER_BYTES + length)?.split_first_chunk()?;
     (xxh3_64_with_seed(checked, salt) == u64::from_be_bytes(*sum))
         .then(|| (number, &checked[HEADER_BYTES - 8..]))
 }
 
-/// Calls `record` with each intact one in a part of a segment that begins at `start`. Returns the address behind the last one, and
-/// whether something is unreadable or missing there.
+/// Calls `record` with each intact record in `bytes`, a part of a segment that begins at address `start`. Returns the
+/// address after the last record, and whether data is unreadable or missing there.
 pub(super) fn scan(bytes: &[u8], start: u64, salt: u64, mut record: impl FnMut(u64, &[u8])) -> (u64, bool) {
     let (mut at, mut end, mut is_torn) = (0, start, false);
     while at < bytes.len() {

@@ -39,7 +39,7 @@ fn has(dir: &Path, ranges: &[Range<u64>]) -> bool {
 }
 
 fn paths(dir: &Path, kind: &str) -> Vec<PathBuf> {
-    let mut names = catalog::names(dir).unwrap();
+    let mut names = catalog::file_names(dir).unwrap();
     names.sort();
     names.into_iter().filter(|name| name.starts_with(kind)).map(|name| dir.join(name)).collect()
 }
@@ -93,7 +93,7 @@ fn records_behind_zeros_are_found() {
 fn live_bytes_keep_their_addresses_and_little_else_stays() {
     let (dir, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, mut segments) = (dir.path(), filled(dir.path(), 6));
-    link(dir, backup.path()).unwrap();
+    hard_link_journal(dir, backup.path()).unwrap();
     let live =
         [part(0, 50..90), part(0, 9_000..900_000), part(2, 20..30), part(3, 20..6 << 20), part(4, 70..99)];
     segments.catalog.compact(segments.end, &live, || false).unwrap();
@@ -135,7 +135,7 @@ fn an_obsolete_file_is_written_over_unless_a_backup_has_it() {
         let (dir, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mut segments = filled(dir.path(), 2);
         if has_backup {
-            link(dir.path(), backup.path()).unwrap();
+            hard_link_journal(dir.path(), backup.path()).unwrap();
         }
         segments.catalog.compact(segments.end, &[], || false).unwrap();
         append(&mut segments, 30);
@@ -160,7 +160,7 @@ fn either_copy_of_a_checkpoint_restores_the_other() {
         let mut bytes = fs::read(path).unwrap();
         bytes[at] ^= 1;
         fs::write(path, bytes).unwrap();
-        let (pieces, damaged) = catalog.checkpoint().unwrap();
+        let (pieces, damaged) = catalog.open_checkpoint().unwrap();
         assert!(pieces.unwrap().map(Result::unwrap).eq([b"one", b"two"]) && damaged == 1, "byte {at}");
     }
 }

@@ -1,23 +1,23 @@
-//! The records of a segment that are not synced yet. Large pieces of them are written from the buffers in which they came.
+//! The records of a segment that are not synced yet. Large pieces are written from their original buffers, without a copy.
 
 use bytes::Bytes;
 
 use super::record;
 
-/// A smaller piece is cheaper to copy than to give a write of its own.
+/// Minimum size of a piece that is shared instead of copied. Copying a smaller piece is cheaper than a separate write.
 const SHARED_BYTES_MIN: usize = 64 << 10;
 /// Capacity of the buffer that is kept after a sync.
 const KEPT_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct Unsynced {
+pub(super) struct UnsyncedRecords {
     copied: Vec<u8>,
-    /// Each piece comes before the byte of `copied` with its index.
+    /// Large pieces that were not copied, each with the position in `copied` at which it belongs.
     shared: Vec<(usize, Bytes)>,
     shared_bytes: usize,
 }
 
-impl Unsynced {
+impl UnsyncedRecords {
     pub fn bytes(&self) -> usize {
         self.copied.len() + self.shared_bytes
     }
@@ -42,7 +42,7 @@ impl Unsynced {
         self.copied.truncate(self.copied.len() - record::HEADER_BYTES);
     }
 
-    /// The bytes behind the first `skipped`, each piece with its offset.
+    /// Returns the buffered bytes after the first `skipped` bytes, as pieces with their offsets.
     pub fn pieces(&self, skipped: usize) -> impl Iterator<Item = (usize, &[u8])> {
         let (mut next, mut end) = (0, 0);
         let shared =

@@ -1,7 +1,7 @@
 //! One file of a spool: records (`segments/record.rs`) with consecutive numbers.
 //!
-//! The name has the first number, the number behind the last, and the salt. The second is 0 until the file is complete and synced. So a
-//! start reads only the newest files, and the records of a damaged file can be counted.
+//! The file name has the first record number, the end number (exclusive) and the salt. The end number is 0 until the file is
+//! complete and synced. So a start reads only the newest files, and the records of a damaged file can be counted.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -19,12 +19,12 @@ pub(super) struct Segment {
     path: PathBuf,
     pub numbers: Range<u64>,
     salt: u64,
-    /// Bytes in the file, and the bytes behind them.
+    /// Number of bytes written to the file. `unwritten` holds the bytes that follow them.
     written: u64,
     pub unwritten: Vec<u8>,
-    /// The offset behind the last record that was read.
+    /// The file offset after the last record that was read.
     read: u64,
-    /// It gets no more records. A process never appends to the file of an earlier one, whose end may be torn.
+    /// Whether the segment takes no more records. Files of an earlier process are sealed, as their end may be torn.
     pub is_sealed: bool,
     is_synced: bool,
 }
@@ -32,14 +32,14 @@ pub(super) struct Segment {
 impl Segment {
     pub fn new(directory: &Path, first: u64, salt: u64) -> Segment {
         Segment {
-            path: directory.join(name(first, 0, salt)),
+            path: directory.join(file_name(first, 0, salt)),
             numbers: first..first,
             salt,
             ..Segment::default()
         }
     }
 
-    /// Returns `None` for a foreign file. A torn end counts as one damaged record.
+    /// Opens a segment. Returns `None` if `path` is not a spool file. A torn end counts as one damaged record.
     pub fn open(path: PathBuf, damaged: &mut u64) -> io::Result<Option<Segment>> {
         let Some([first, end, salt]) = parse_name(&path).filter(|_| path.is_file()) else { return Ok(None) };
         let (written, numbers, is_synced) = (path.metadata()?.len(), first..end.max(first), end != 0);
@@ -70,7 +70,7 @@ impl Segment {
 
     pub fn write(&mut self) -> io::Result<()> {
         if !self.unwritten.is_empty() {
-            self.file()?.write_all_at(&self.unwritten, self.written)?;
+            self.open_for_write()?.write_all_at(&self.unwritten, self.written)?;
             (self.written, self.unwritten, self.is_synced) = (self.bytes(), Vec::new(), false);
         }
         Ok(())
@@ -80,9 +80,10 @@ impl Segment {
         if self.is_synced || self.written == 0 {
             return Ok(());
         }
-        self.file()?.sync_data()?;
+        self.open_for_write()?.sync_data()?;
         if self.is_sealed && self.unwritten.is_empty() {
-            let complete = self.path.with_file_name(name(self.numbers.start, self.numbers.end, self.salt));
+            let complete =
+                self.path.with_file_name(file_name(self.numbers.start, self.numbers.end, self.salt));
             fs::rename(&self.path, &complete)?;
             self.path = complete;
         }
@@ -90,11 +91,11 @@ impl Segment {
         Ok(())
     }
 
-    fn file(&self) -> io::Result<File> {
+    fn open_for_write(&self) -> io::Result<File> {
         File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)
     }
 
-    /// Returns the bytes behind the last record that was read. Lost bytes are zeros.
+    /// Returns the bytes after the last record that was read. Unreadable bytes are returned as zeros.
     pub fn unread_bytes(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.written.saturating_sub(self.read) as usize];
         if !bytes.is_empty() {
@@ -108,7 +109,7 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Takes the next intact record with one of these numbers from the unread bytes.
+    /// Takes the next intact record whose number is in `numbers` from the unread bytes `rest`.
     pub fn next_record<'a>(&mut self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
         let bytes = *rest;
         let parse =
@@ -122,12 +123,12 @@ impl Segment {
 
     pub fn remove(&self) -> io::Result<()> {
         let removed = remove_file(&self.path);
-        // A directory that could not be written must not keep delivered records in memory.
+        // Ignore the error if nothing was written: an unwritable directory must not keep delivered records in memory.
         if self.written == 0 { Ok(()) } else { removed }
     }
 }
 
-fn name(first: u64, end: u64, salt: u64) -> String {
+fn file_name(first: u64, end: u64, salt: u64) -> String {
     format!("{PREFIX}{first:016x}-{end:016x}-{salt:016x}")
 }
 
@@ -135,7 +136,7 @@ fn parse_name(path: &Path) -> Option<[u64; 3]> {
     let text = path.file_name()?.to_str()?;
     let mut parts = text.strip_prefix(PREFIX)?.split('-').map(|part| u64::from_str_radix(part, 16).ok());
     let (first, end, salt) = (parts.next()??, parts.next()??, parts.next()??);
-    (text == name(first, end, salt)).then_some([first, end, salt])
+    (text == file_name(first, end, salt)).then_some([first, end, salt])
 }
 
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {

@@ -43,7 +43,10 @@ fn a_restart_gives_exactly_the_unfinished_records_and_finished_files_go() {
 
     let mut spool = open(directory.path());
     append(&mut spool, 36..37);
-    assert_eq!((spool.unread(), read(&mut spool, 99), spool.damaged), (6, vec![4, 32, 33, 34, 35, 36], 0));
+    assert_eq!(
+        (spool.unread_count(), read(&mut spool, 99), spool.damaged),
+        (6, vec![4, 32, 33, 34, 35, 36], 0)
+    );
     (0..37).for_each(|number| spool.finish(number));
     spool.sync().unwrap();
     assert_eq!(files(directory.path()), [directory.path().join(POSITION)]);
@@ -85,7 +88,7 @@ fn damage_costs_only_its_records_and_is_counted() {
     let mut spool = open(directory.path());
     fs::remove_file(&files[2]).unwrap();
     assert_eq!(read(&mut spool, 99), Vec::from_iter((0..1).chain(2..10).chain(30..40)));
-    assert_eq!((spool.damaged, spool.unread()), (21, 0));
+    assert_eq!((spool.damaged, spool.unread_count()), (21, 0));
 }
 
 #[test]
@@ -96,7 +99,10 @@ fn the_oldest_segments_go_beyond_the_limit() {
     spool.write().unwrap();
     read(&mut spool, 3);
     spool.evict(|body| dropped.push(body[0])).unwrap();
-    assert_eq!((dropped, spool.first(), read(&mut spool, 1)), (Vec::from_iter(3..20), 20, vec![20]));
+    assert_eq!(
+        (dropped, spool.first_record_number(), read(&mut spool, 1)),
+        (Vec::from_iter(3..20), 20, vec![20])
+    );
     assert_eq!(files(directory.path()).len(), 16);
 }
 

@@ -1,14 +1,14 @@
 //! Filters of the list of clients, with the names and types of 4.4.
 
-use broker::{ClientFacts, ProtocolVersion};
+use broker::{ClientListFields, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Refusal, Request, Result};
 
-/// The number that older nodes get for a version like `1.2`. None of their own clients has it.
+/// The number that older nodes get in place of a text version such as `1.2`. No client of an older node has this version.
 pub(super) const TEXT_VERSION: u8 = 1;
 
-/// Conditions on a client. All that are set must hold.
+/// Filter conditions for the list of clients. A client must meet every condition that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientFilter {
@@ -20,15 +20,15 @@ pub struct ClientFilter {
     conn_state: Option<String>,
     clean_start: Option<bool>,
     proto_ver: Option<u64>,
-    /// A version with a dot. It has priority over `proto_ver`.
+    /// A protocol version with a dot, such as `1.2`. It has priority over `proto_ver`.
     proto_ver_text: Option<String>,
-    /// Parts of names.
+    /// Substrings of the client id and of the user name.
     like_clientid: Option<String>,
     like_username: Option<String>,
-    /// Milliseconds since 1970.
+    /// Range of the creation time, in milliseconds since 1970.
     created_at: Range,
     connected_at: Range,
-    /// No connected client is in a range.
+    /// Range of the disconnect time. If a bound is set, no connected client matches.
     #[serde(skip_serializing_if = "is_unlimited")]
     disconnected_at: Range,
     mqueue_len: Range,
@@ -37,7 +37,7 @@ pub struct ClientFilter {
     mqueue_dropped: Range,
 }
 
-/// The fields of the query that are conditions, and those of the order.
+/// The names of the query parameters that filter or sort the list of clients.
 pub(in crate::api) const FILTERS: [&str; 24] = [
     "clientid",
     "username",
@@ -65,7 +65,7 @@ pub(in crate::api) const FILTERS: [&str; 24] = [
     "_order",
 ];
 
-/// The smallest and the largest value.
+/// Inclusive lower and upper bound. `None` is no bound.
 type Range = (Option<u64>, Option<u64>);
 
 fn is_unlimited(range: &Range) -> bool {
@@ -74,10 +74,10 @@ fn is_unlimited(range: &Range) -> bool {
 
 impl ClientFilter {
     /// Reads the filters of a request; `None` if it has none.
-    pub(in crate::api) fn of(request: &Request) -> Result<Option<ClientFilter>> {
+    pub(in crate::api) fn from_request(request: &Request) -> Result<Option<ClientFilter>> {
         let text = |name: &str| request.query(name).map(str::to_owned);
         let number = |name: &str| {
-            let parse = |text: &str| text.parse::<u64>().map_err(|_| unconvertible(text, "integer"));
+            let parse = |text: &str| text.parse::<u64>().map_err(|_| conversion_error(text, "integer"));
             request.query(name).map(parse).transpose()
         };
         let range = |name: &str, unit: u64| -> Result<Range> {
@@ -97,7 +97,7 @@ impl ClientFilter {
                 None => None,
                 Some("true") => Some(true),
                 Some("false") => Some(false),
-                Some(other) => return Err(unconvertible(other, "atom")),
+                Some(other) => return Err(conversion_error(other, "atom")),
             },
             proto_ver: if proto_ver_text.is_some() {
                 Some(TEXT_VERSION.into())
@@ -118,7 +118,7 @@ impl ClientFilter {
     }
 
     /// True if the client fulfils all conditions.
-    pub fn matches(&self, client: &ClientFacts<'_>) -> bool {
+    pub fn matches(&self, client: &ClientListFields<'_>) -> bool {
         let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
         let has = |part: &Option<String>, value: &str| {
             part.as_ref().is_none_or(|part| value.contains(part.as_str()))
@@ -137,7 +137,7 @@ impl ClientFilter {
             && is(&self.conn_state, state)
             && self.ip_address.as_ref().is_none_or(|wanted| *wanted == client.identity.peer.ip().to_string())
             && self.clean_start.is_none_or(|wanted| wanted == client.clean_start)
-            && self.proto_ver.is_none_or(|wanted| self.is_version(wanted, client.protocol.version))
+            && self.proto_ver.is_none_or(|wanted| self.matches_version(wanted, client.protocol.version))
             && within(self.created_at, client.created_at)
             && within(self.connected_at, client.connected_at)
             && client
@@ -148,7 +148,7 @@ impl ClientFilter {
             && within(self.mqueue_dropped, client.mqueue_dropped)
     }
 
-    fn is_version(&self, number: u64, version: ProtocolVersion) -> bool {
+    fn matches_version(&self, number: u64, version: ProtocolVersion) -> bool {
         match (version, &self.proto_ver_text) {
             (ProtocolVersion::Number(own), wanted) => wanted.is_none() && u64::from(own) == number,
             (ProtocolVersion::Text(own), Some(wanted)) => own.as_str() == wanted,
@@ -157,6 +157,6 @@ impl ClientFilter {
     }
 }
 
-fn unconvertible(text: &str, kind: &str) -> Refusal {
+fn conversion_error(text: &str, kind: &str) -> Refusal {
     Refusal::bad_parameter(format!("Can't convert <<\"{text}\">> to {kind} type"))
 }

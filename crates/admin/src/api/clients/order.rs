@@ -1,25 +1,25 @@
-//! The order of a sorted list of clients, and the first clients of this node in it.
+//! Sorting of the list of clients: the sort order, and the selection of this node's first clients in that order.
 //!
-//! A node may have a million clients. It examines each once, and keeps only those that the requested page can reach.
+//! A node may have a million clients. It examines each once, and keeps only the first ones, up to the requested page.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker::{ClientFacts, ProtocolVersion};
+use broker::{ClientListFields, ProtocolVersion};
 use node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::filter::ClientFilter;
-use crate::rest::paging::{Part, Slice};
+use crate::rest::paging::{ListRange, ListSlice};
 use crate::rest::{Refusal, Request, Result};
 
-/// Number of clients that the pages of a sorted list reach.
+/// Maximum number of clients that all pages of a sorted list cover together.
 pub(super) const DEPTH_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Field {
+enum SortField {
     Clientid,
     Username,
     IpAddress,
@@ -38,28 +38,28 @@ enum Field {
 
 /// `_sort` and `_order` of a request.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Order {
-    field: Field,
+pub struct SortOrder {
+    field: SortField,
     pub is_descending: bool,
 }
 
-/// The position of a client in ascending order. The sorted field is the number or the text.
+/// The sort key of a client. The sorted field is in `number` or in `text`, and the client id breaks ties.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Rank {
+pub struct SortKey {
     number: u128,
     text: String,
     pub id: String,
 }
 
-impl Rank {
+impl SortKey {
     fn key(&self) -> (u128, &str, &str) {
         (self.number, &self.text, &self.id)
     }
 }
 
-impl Order {
-    /// Reads the order of a request; `None` if it has none.
-    pub(super) fn of(request: &Request) -> Result<Option<Order>> {
+impl SortOrder {
+    /// Reads the sort order of a request; `None` if it has none.
+    pub(super) fn from_request(request: &Request) -> Result<Option<SortOrder>> {
         let given = |name| request.query(name).filter(|text| !text.is_empty()).map(str::to_ascii_lowercase);
         let (name, is_descending) = match (given("_sort"), given("_order").as_deref()) {
             (None, None) => return Ok(None),
@@ -72,48 +72,48 @@ impl Order {
         };
         let field = serde_json::from_value(name.into())
             .map_err(|error| Refusal::bad_parameter(format!("_sort: {error}")))?;
-        Ok(Some(Order { field, is_descending }))
+        Ok(Some(SortOrder { field, is_descending }))
     }
 
-    fn value<'a>(self, node: &'a str, client: &ClientFacts<'a>) -> (u128, &'a str) {
+    fn sort_value<'a>(self, node: &'a str, client: &ClientListFields<'a>) -> (u128, &'a str) {
         match self.field {
-            Field::Clientid => (0, ""),
-            Field::Username => (0, client.identity.username.unwrap_or_default()),
-            Field::IpAddress => match client.identity.peer.ip() {
+            SortField::Clientid => (0, ""),
+            SortField::Username => (0, client.identity.username.unwrap_or_default()),
+            SortField::IpAddress => match client.identity.peer.ip() {
                 IpAddr::V4(address) => (address.to_ipv6_mapped().into(), ""),
                 IpAddr::V6(address) => (address.into(), ""),
             },
-            Field::Node => (0, node),
-            Field::Zone => (0, client.zone),
-            Field::ProtoVer => match (client.protocol.gateway, client.protocol.version) {
+            SortField::Node => (0, node),
+            SortField::Zone => (0, client.zone),
+            SortField::ProtoVer => match (client.protocol.gateway, client.protocol.version) {
                 (None, ProtocolVersion::Number(level)) => (level.into(), ""),
                 _ => (0, client.protocol.name()),
             },
-            Field::Connected => (client.connected.into(), ""),
-            Field::CreatedAt => (client.created_at.into(), ""),
-            Field::ConnectedAt => (client.connected_at.into(), ""),
-            Field::DisconnectedAt => (client.disconnected_at.unwrap_or(u64::MAX).into(), ""),
-            Field::MqueueBytes => (client.mqueue_bytes.into(), ""),
-            Field::SubscriptionsCnt => (client.subscriptions as u128, ""),
-            Field::MqueueLen => (client.mqueue_len as u128, ""),
-            Field::MqueueDropped => (client.mqueue_dropped.into(), ""),
+            SortField::Connected => (client.connected.into(), ""),
+            SortField::CreatedAt => (client.created_at.into(), ""),
+            SortField::ConnectedAt => (client.connected_at.into(), ""),
+            SortField::DisconnectedAt => (client.disconnected_at.unwrap_or(u64::MAX).into(), ""),
+            SortField::MqueueBytes => (client.mqueue_bytes.into(), ""),
+            SortField::SubscriptionsCnt => (client.subscriptions as u128, ""),
+            SortField::MqueueLen => (client.mqueue_len as u128, ""),
+            SortField::MqueueDropped => (client.mqueue_dropped.into(), ""),
         }
     }
 }
 
-/// The first `depth` of the clients that were offered so far.
-struct Ranking {
+/// Keeps the first `depth` clients, in sort order, of all clients that were offered so far.
+struct TopClients {
     node: String,
-    order: Order,
+    order: SortOrder,
     depth: usize,
-    ranks: BTreeSet<Rank>,
+    ranks: BTreeSet<SortKey>,
     offered: usize,
 }
 
-impl Ranking {
-    fn offer(&mut self, client: &ClientFacts<'_>) {
+impl TopClients {
+    fn offer(&mut self, client: &ClientListFields<'_>) {
         self.offered += 1;
-        let ((number, text), id) = (self.order.value(&self.node, client), client.identity.client_id);
+        let ((number, text), id) = (self.order.sort_value(&self.node, client), client.identity.client_id);
         if self.ranks.len() >= self.depth {
             let key = (number, text, id);
             match (self.order.is_descending, self.ranks.first(), self.ranks.last()) {
@@ -122,21 +122,27 @@ impl Ranking {
                 _ => return,
             };
         }
-        self.ranks.insert(Rank { number, text: text.to_owned(), id: id.to_owned() });
+        self.ranks.insert(SortKey { number, text: text.to_owned(), id: id.to_owned() });
     }
 }
 
-/// Returns a part of this node's clients in an order. The shards do other work between two steps.
-pub(super) async fn local_ranks(node: &Node, filter: ClientFilter, order: Order, part: Part) -> Slice<Rank> {
+/// Returns the sort keys for a part of this node's clients. The shards scan in batches, and do other work in between.
+pub(super) async fn local_sort_keys(
+    node: &Node,
+    filter: ClientFilter,
+    order: SortOrder,
+    part: ListRange,
+) -> ListSlice<SortKey> {
     let depth = part.skip.saturating_add(part.limit).min(DEPTH_MAX);
-    let mut ranking = Ranking { node: node.name.clone(), order, depth, ranks: BTreeSet::new(), offered: 0 };
+    let mut ranking =
+        TopClients { node: node.name.clone(), order, depth, ranks: BTreeSet::new(), offered: 0 };
     let filter = Arc::new(filter);
     for shard in node.shards.iter() {
         let mut next = Some(0);
         while let Some(from) = next {
             let filter = filter.clone();
             let step = shard.query(move |view| {
-                let next = view.visit(from, |client| {
+                let next = view.visit_clients(from, |client| {
                     if filter.matches(client) {
                         ranking.offer(client);
                     }
@@ -144,7 +150,7 @@ pub(super) async fn local_ranks(node: &Node, filter: ClientFilter, order: Order,
                 (ranking, next)
             });
             // A shard that is stopping has no answer.
-            let Ok(done) = step.await else { return Slice::new(Vec::new(), 0, part) };
+            let Ok(done) = step.await else { return ListSlice::new(Vec::new(), 0, part) };
             (ranking, next) = done;
         }
     }
@@ -152,5 +158,5 @@ pub(super) async fn local_ranks(node: &Node, filter: ClientFilter, order: Order,
     if order.is_descending {
         ranks.reverse();
     }
-    Slice::new(ranks.into_iter().skip(part.skip).collect(), ranking.offered, part)
+    ListSlice::new(ranks.into_iter().skip(part.skip).collect(), ranking.offered, part)
 }

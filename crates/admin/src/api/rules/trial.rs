@@ -8,13 +8,13 @@ use rules::{Statement, SyntaxError};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::rest::refusal::blocking;
-use crate::rest::schema::{Reply, enveloped};
+use crate::rest::refusal::run_blocking;
+use crate::rest::schema::{AnswerSchema, envelope_schema};
 use crate::rest::{Answer, Code, Refusal, Request, Result};
 use crate::rule_engine::secrets;
 use crate::state::Admin;
 
-/// `ctx` and the result stay JSON text, because integers may have more than 64 bits.
+/// Tests a rule on the event in `ctx`. Event and result stay JSON text, because integers may have more than 64 bits.
 pub(super) async fn run(
     admin: &Admin,
     rule: Rule,
@@ -28,7 +28,8 @@ pub(super) async fn run(
         let refusal = match engine.test_rule(&statement, &rule, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
             Ok(Some((data, mut actions))) => {
                 secrets::hide_in_previews(&mut actions);
-                let rest = member("actions", &actions) + &member("warnings", &warnings);
+                let rest =
+                    json_member_suffix("actions", &actions) + &json_member_suffix("warnings", &warnings);
                 return Ok(Answer::Json(format!(r#"{{"code":0,"data":{data}{rest}}}"#).into_bytes()));
             }
             Ok(None) => Refusal::new(Code::NotFound, "no_match", "SQL Not Match"),
@@ -36,25 +37,25 @@ pub(super) async fn run(
         };
         Err(refusal.with_warnings(&warnings))
     };
-    blocking(test).await?
+    run_blocking(test).await?
 }
 
-/// A further member of a JSON object, unless its list is empty.
-fn member(name: &str, list: &[impl serde::Serialize]) -> String {
+/// Formats `,"name":[…]` for appending to a JSON object. Returns an empty text if the list is empty.
+fn json_member_suffix(name: &str, list: &[impl serde::Serialize]) -> String {
     if list.is_empty() { String::new() } else { format!(r#","{name}":{}"#, json!(list)) }
 }
 
 pub(super) fn syntax_error(error: SyntaxError) -> Refusal {
-    Refusal::bad_arguments(&error).with("line", error.line).with("column", error.column)
+    Refusal::bad_arguments(&error).with_field("line", error.line).with_field("column", error.column)
 }
 
-/// The usual answer, or the result of a test.
+/// The OpenAPI answer type of an endpoint that returns either `T` or the result of a rule test.
 pub(super) struct OrTested<T>(PhantomData<T>);
 
-impl<T: JsonSchema> Reply for OrTested<T> {
+impl<T: JsonSchema> AnswerSchema for OrTested<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let data = json!({"anyOf": [schemas.subschema_for::<T>(), {"description": "The result of a test."}]});
-        let mut content = enveloped(
+        let mut content = envelope_schema(
             json!({"data": data, "actions": schemas.subschema_for::<Vec<ActionPreview>>(), "warnings": schemas.subschema_for::<Vec<String>>(), "meta": {}}),
         );
         content["application/json"]["schema"]["anyOf"][0]["required"] = json!(["code", "data"]);

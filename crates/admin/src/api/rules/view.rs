@@ -1,4 +1,4 @@
-//! A rule as answers show it.
+//! The JSON form of a rule in API answers.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ struct ActionView {
 }
 
 impl RuleView {
-    /// `by_node` has the name of each node, and its rules by id. `resources` are those that the rule uses.
+    /// `by_node` has the name of each node, and the status of its rules by id. `resources` are the resources of the rule.
     pub fn new(
         admin: &Admin,
         rule: Rule,
@@ -51,7 +51,7 @@ impl RuleView {
         let statement = admin.integration.engine.statement(&rule.id);
         let mut warnings =
             statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
-        let unrecorded = unrecorded(&rule);
+        let unrecorded = disabled_rule_warning(&rule);
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
             secrets::hide_in_rule(rule);
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
@@ -79,11 +79,11 @@ impl RuleView {
 
 /// The warnings about a statement, and about the actions that get its results.
 pub(super) fn warnings_of(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
-    [statement.warnings(), &integration::warnings::of_actions(statement, actions, resources)].concat()
+    [statement.warnings(), &integration::warnings::for_actions(statement, actions, resources)].concat()
 }
 
-/// The warning for a disabled rule that has promised `at_least_once`.
-pub(super) fn unrecorded(rule: &Rule) -> Option<&'static str> {
+/// Returns a warning if the rule is disabled although it has an action with `at_least_once`.
+pub(super) fn disabled_rule_warning(rule: &Rule) -> Option<&'static str> {
     (!rule.enabled && rule.all_actions().any(|action| action.params.is_at_least_once())).then_some(
         "the rule is disabled, so at_least_once does not hold: new messages are acknowledged, but never reach its sinks. \
          Waiting records are still sent",

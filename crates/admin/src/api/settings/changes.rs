@@ -1,10 +1,10 @@
-//! The requests that change settings, by the API, by an import and by SIGHUP, and their history.
+//! Changes of settings that come from the API, from an import or from SIGHUP, and the history of these changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::ClusterValues;
-use config::secrets::shown;
+use config::secrets::redacted_value;
 use platform::Clock;
 use platform::log::NOTICE;
 use schemars::JsonSchema;
@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::signal::unix::Signal;
 
-use super::rollout::{self, Order};
+use super::rollout::{self, ChangeRequest};
 use crate::audit::change::{Change, Details};
-use crate::plugins::handle::{Mode, SettingsJob};
+use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rest::{Answer, Code, Refusal, Request, Result};
 use crate::settings::edits::EditRequest;
-use crate::settings::history::{Edit, History, Record};
-use crate::settings::report::{Fault, Faults, Outcome, lines};
+use crate::settings::history::{ChangeRecord, Edit, History};
+use crate::settings::report::{Fault, Faults, Outcome, fault_lines};
 use crate::state::Admin;
 
 /// A mistyped `dry_run` must not make the change, so these bodies refuse unknown fields.
@@ -74,20 +74,20 @@ pub struct PastValue {
 #[derive(Clone, Default)]
 pub struct Requester {
     account: String,
-    /// True on the Unix socket: its user may read all that the node may read.
+    /// True on the Unix socket, whose user may read every file that the node may read.
     owns_node: bool,
 }
 
 impl Requester {
-    pub fn of(request: &Request) -> Requester {
-        Requester { account: request.account.clone(), owns_node: !request.is_classic() }
+    pub fn from_request(request: &Request) -> Requester {
+        Requester { account: request.account.clone(), owns_node: !request.needs_emqx4_format() }
     }
 }
 
 pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
-    // The message of the parser may quote a secret.
+    // The error message of the JSON parser is replaced, because it may quote a secret.
     let form = |_| {
-        refusal(Fault::only(
+        refusal(Fault::single(
             r#"the body must be JSON with some of these fields: {"set": {"KEY": "VALUE"}, "unset": ["KEY"], "remove": ["KEY"], "dry_run": true}"#,
         ))
     };
@@ -95,35 +95,42 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     let text = |(key, value): (String, Value)| match value {
         Value::String(text) => Ok((key, text)),
         Value::Bool(_) | Value::Number(_) => Ok((key, value.to_string())),
-        _ => Err(refusal(Fault::only(
+        _ => Err(refusal(Fault::single(
             "a value must be a text, a number or a boolean. The items of a list have commas between them",
         ))),
     };
     let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
-    answer(edit(admin, edits, Requester::of(&request), dry_run.into()).await)
+    answer(edit_settings(admin, edits, Requester::from_request(&request), dry_run.into()).await)
 }
 
-async fn edit(admin: &Admin, request: EditRequest, requester: Requester, mode: Mode) -> Outcome {
-    let request = request.checked()?;
+async fn edit_settings(
+    admin: &Admin,
+    request: EditRequest,
+    requester: Requester,
+    mode: ApplyMode,
+) -> Outcome {
+    let request = request.validate()?;
     if !requester.owns_node {
         request.check_paths(&admin.node.settings())?;
     }
-    rollout::change(admin, Order::Edit(request), requester.account, mode).await
+    rollout::submit_change(admin, ChangeRequest::Edit(request), requester.account, mode).await
 }
 
-/// Sets the values of an export as one change. The error has a line for each fault.
+/// Applies the settings of an export as one change. The error has a line for each fault.
 pub async fn import(
     admin: &Admin,
     set: ClusterValues,
     requester: Requester,
 ) -> std::result::Result<(), Vec<String>> {
-    let outcome = edit(admin, EditRequest { set, ..EditRequest::default() }, requester, Mode::Apply).await;
-    outcome.map(drop).map_err(|faults| lines(&faults))
+    let outcome =
+        edit_settings(admin, EditRequest { set, ..EditRequest::default() }, requester, ApplyMode::Apply)
+            .await;
+    outcome.map(drop).map_err(|faults| fault_lines(&faults))
 }
 
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
     let UndoBody { id, dry_run } = request.body()?;
-    answer(rollout::change(admin, Order::Undo(id), request.account, dry_run.into()).await)
+    answer(rollout::submit_change(admin, ChangeRequest::Undo(id), request.account, dry_run.into()).await)
 }
 
 pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
@@ -133,12 +140,12 @@ pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
 
 pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
     let history = History::of_node(&admin.node);
-    let undone = history.undone();
+    let undone = history.undone_ids();
     let value = |(name, Edit { old, new }): (String, Edit)| {
-        let [old, new] = [old, new].map(|value| value.map(|value| shown(&name, &value)));
+        let [old, new] = [old, new].map(|value| value.map(|value| redacted_value(&name, &value)));
         PastValue { name, old, new }
     };
-    let row = |Record { id, at, author, undoes, edits, .. }| PastChange {
+    let row = |ChangeRecord { id, at, author, undoes, edits, .. }| PastChange {
         is_undone: undone.contains(id.as_str()),
         id,
         at,
@@ -150,11 +157,12 @@ pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&history.0.iter().rev().cloned().map(row).collect::<Vec<_>>())
 }
 
-/// Reads the files again after each signal. The log has the answer.
-pub async fn reload_on(mut hangup: Signal, admin: Arc<Admin>) {
+/// Reloads the configuration files after each SIGHUP, and writes the result to the log file.
+pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
     while hangup.recv().await.is_some() {
-        let (code, answer) = match admin.plugins.settings(SettingsJob::Reload(Mode::Apply)).await {
-            // Log rotation sends this signal too.
+        let (code, answer) = match admin.plugins.run_settings_job(SettingsJob::Reload(ApplyMode::Apply)).await
+        {
+            // Log rotation also sends SIGHUP, so a reload without changes is normal.
             Ok(report) if report.changes.is_empty() => {
                 tracing::info!("SIGHUP: the files have not changed");
                 continue;
@@ -168,7 +176,7 @@ pub async fn reload_on(mut hangup: Signal, admin: Arc<Admin>) {
             }
             Err(faults) => {
                 tracing::error!(
-                    why = lines(&faults).join("; "),
+                    why = fault_lines(&faults).join("; "),
                     "SIGHUP: the files cannot be applied, and nothing has changed"
                 );
                 (Code::BadRequest as u16, json!({"problems": faults}))
@@ -183,7 +191,7 @@ pub async fn reload_on(mut hangup: Signal, admin: Arc<Admin>) {
             path: "/api/v4/nodes/self/settings/reload".to_owned(),
             status: 200,
             code: Some(code),
-            details: Details::of_settings(&answer),
+            details: Details::from_settings_answer(&answer),
         };
         admin.audit.record(change).await;
     }
@@ -194,9 +202,9 @@ fn answer(outcome: Outcome) -> Result<Answer> {
 }
 
 fn refusal(faults: Faults) -> Refusal {
-    let mut lines = lines(&faults);
+    let mut lines = fault_lines(&faults);
     lines.extend(
         faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()),
     );
-    Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with("problems", json!(faults))
+    Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with_field("problems", json!(faults))
 }

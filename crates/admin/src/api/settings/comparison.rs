@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::secrets::shown;
+use config::secrets::redacted_value;
 use config::{ClusterValues, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,11 +43,11 @@ pub struct NodeValue {
     pub after_restart: Option<SourcedValue>,
 }
 
-/// The settings of a node by key. A value with a secret has two bytes of its hash: enough to compare it, too few to confirm a guess.
-pub type Compared = BTreeMap<String, (SettingJson, Option<[u8; 2]>)>;
+/// The settings of a node by key. A secret comes with two bytes of its hash: enough to compare, too few to confirm a guess.
+pub type ComparableSettings = BTreeMap<String, (SettingJson, Option<[u8; 2]>)>;
 
-pub(super) fn local(settings: &Settings, prefix: &str) -> Compared {
-    let listed = settings.listed(Some(prefix)).into_iter().filter(|one| one.key.starts_with(prefix));
+pub(super) fn local_comparable_settings(settings: &Settings, prefix: &str) -> ComparableSettings {
+    let listed = settings.list_settings(Some(prefix)).into_iter().filter(|one| one.key.starts_with(prefix));
     let row = |one: config::ListedSetting| {
         let text = settings.values.entry(&one.key).map(|(text, _)| text);
         let hash = text.filter(|text| Some(*text) != one.value.as_deref()).map(Sha256::digest);
@@ -59,31 +59,31 @@ pub(super) fn local(settings: &Settings, prefix: &str) -> Compared {
 pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Answer> {
     let prefix = request.query("prefix").unwrap_or_default();
     let members = Members::survey(admin, Scope::Cluster).await;
-    silent::note([members.silent, members.away].concat());
-    let mut all: Vec<(String, Compared)> = Vec::new();
+    silent::record_nodes([members.silent, members.away].concat());
+    let mut all: Vec<(String, ComparableSettings)> = Vec::new();
     for (node, outcome) in
         query::try_each(admin, members.running, query::TIMEOUT, ListCompared(prefix.to_owned())).await
     {
         match outcome {
             Some(Ok(rows)) => all.push((node, rows)),
-            _ => silent::note([node]),
+            _ => silent::record_nodes([node]),
         }
     }
     all.sort_by_key(|(node, _)| *node != admin.node.name);
     let keys: BTreeSet<&String> = all.iter().flat_map(|(_, rows)| rows.keys()).collect();
-    let settings = keys.into_iter().filter_map(|key| compared(&all, key)).collect();
+    let settings = keys.into_iter().filter_map(|key| compare_setting(&all, key)).collect();
     let mut values = History::of_node(&admin.node).values();
     values.retain(|key, _| key.starts_with(prefix));
-    values.iter_mut().for_each(|(key, value)| *value = shown(key, value));
+    values.iter_mut().for_each(|(key, value)| *value = redacted_value(key, value));
     Answer::data(&ClusterSettings { settings, values, older: members.older })
 }
 
-fn compared(all: &[(String, Compared)], key: &str) -> Option<ComparedSetting> {
+fn compare_setting(all: &[(String, ComparableSettings)], key: &str) -> Option<ComparedSetting> {
     let (first, hash) = all.iter().find_map(|(_, rows)| rows.get(key))?;
     let agree = all
         .iter()
         .all(|(_, rows)| rows.get(key).is_some_and(|(its, other)| its.value == first.value && other == hash));
-    let of_node = |(node, rows): &(String, Compared)| {
+    let of_node = |(node, rows): &(String, ComparableSettings)| {
         let its = rows.get(key).map(|(setting, _)| setting);
         NodeValue {
             node: node.clone(),
@@ -93,7 +93,7 @@ fn compared(all: &[(String, Compared)], key: &str) -> Option<ComparedSetting> {
         }
     };
     let mut nodes: Vec<NodeValue> = all.iter().map(of_node).collect();
-    // The number of a line is no difference.
+    // Two sources that differ only in the line number count as equal.
     let is_alike = |its: &NodeValue| {
         its.source.split(':').next() == first.source.split(':').next()
             && its.after_restart == first.after_restart

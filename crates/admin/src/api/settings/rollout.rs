@@ -1,11 +1,11 @@
-//! Takes a change of settings through the cluster: all running nodes check it, and only then it is written (ADR 0047).
+//! Rolls out a change of settings in the cluster: all running nodes check it, and only then it is written (ADR 0047).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use auth::DefinitionKind;
 use config::cluster_values::removed_object;
-use node::Phase;
+use node::LifecyclePhase;
 use platform::Clock;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -14,124 +14,130 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::access::records;
 use crate::api::nodes::ReadBroker;
-use crate::plugins::handle::{Mode, SettingsJob};
+use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rest::query::{self, Query, Responder, TIMEOUT};
 use crate::rest::{Scope, query_table};
 use crate::settings::edits::EditRequest;
-use crate::settings::history::{Author, Edits, History, Record};
-use crate::settings::report::{Fault, Faults, Outcome, Report, combine};
+use crate::settings::history::{Author, ChangeRecord, Edits, History};
+use crate::settings::report::{Fault, Faults, Outcome, Report, combine_outcomes};
 use crate::state::Admin;
 
-/// Time limit of one node for one step.
+/// Time limit for one node to perform one step of a change of settings.
 const STEP_LIMIT: Duration = Duration::from_secs(15);
-/// Time limit of a change, with its wait for earlier ones.
+/// Time limit for a whole change of settings, including the wait for earlier changes.
 const CHANGE_LIMIT: Duration = Duration::from_secs(100);
-/// Pause between two looks at records that are in flight.
+/// Polling interval while waiting for changes of settings to reach all nodes.
 const POLL: Duration = Duration::from_millis(10);
 
 query_table! {
     /// `None` while the node stops.
-    "SettingsDigest" ReadDigest -> Option<[u8; 32]> = |admin| (admin.node.phase() != Phase::Stopping).then(|| digest(admin));
-    "SettingsJob" Perform(job: SettingsJob) -> Outcome = |admin| admin.plugins.settings(job).await;
-    "ChangeSettings" Coordinate(order: Order, author: Author, mode: Mode) -> Outcome = |admin| coordinate(admin, order, author, mode).await;
+    "SettingsDigest" ReadDigest -> Option<[u8; 32]> = |admin| (admin.node.phase() != LifecyclePhase::Stopping).then(|| digest(admin));
+    "SettingsJob" Perform(job: SettingsJob) -> Outcome = |admin| admin.plugins.run_settings_job(job).await;
+    "ChangeSettings" Coordinate(order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome = |admin| coordinate_change(admin, order, author, mode).await;
 }
 
 pub const RESPONDERS: &[Responder] = QUERIES;
 
-/// A change of the cluster's values.
+/// A request to edit the cluster-wide settings, or to undo an earlier change.
 #[derive(Clone, Serialize, Deserialize)]
-pub enum Order {
+pub enum ChangeRequest {
     Edit(EditRequest),
     Undo(Option<String>),
 }
 
-/// Makes a change. The running node with the first name makes all of them, one at a time, so each check knows the changes before it.
-pub async fn change(admin: &Admin, order: Order, account: String, mode: Mode) -> Outcome {
-    let first = Members::survey(admin, Scope::Cluster).await.complete()?.running.into_iter().min();
-    let first = first.ok_or_else(|| Fault::only("the node stops"))?;
+/// Sends a change to the running node with the lowest name. It makes all changes in turn, so each check sees earlier ones.
+pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String, mode: ApplyMode) -> Outcome {
+    let first = Members::survey(admin, Scope::Cluster).await.require_all_capable()?.running.into_iter().min();
+    let first = first.ok_or_else(|| Fault::single("the node stops"))?;
     let query = Coordinate(order, Author { node: admin.node.name.clone(), account }, mode);
-    let reply = ask(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query)
+    let reply = query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query)
         .await
         .pop()
         .and_then(|(_, reply)| reply);
     reply.ok_or_else(|| {
-        vec![Fault::late(format!(
+        vec![Fault::after_possible_change(format!(
             "{first} does not answer. The history shows whether it has made the change"
         ))]
     })?
 }
 
-/// Has nodes read their files again, if the files of all of them are valid.
-pub async fn reload(admin: &Admin, scope: Scope, mode: Mode) -> Outcome {
-    let Members { running, away, .. } = Members::survey(admin, scope).await.complete()?;
+/// Makes the nodes reload their configuration files, but only if the files of all of them are valid.
+pub async fn reload(admin: &Admin, scope: Scope, mode: ApplyMode) -> Outcome {
+    let Members { running, away, .. } = Members::survey(admin, scope).await.require_all_capable()?;
     if running.is_empty() {
-        return Err(Fault::only("the node stops"));
+        return Err(Fault::single("the node stops"));
     }
-    let has_two_steps = mode == Mode::Apply && running.len() > 1;
+    let has_two_steps = mode == ApplyMode::Apply && running.len() > 1;
     if has_two_steps {
-        perform(admin, &running, SettingsJob::Reload(Mode::DryRun)).await?;
+        run_job_on_nodes(admin, &running, SettingsJob::Reload(ApplyMode::DryRun)).await?;
     }
-    let report = perform(admin, &running, SettingsJob::Reload(mode)).await.map_err(|mut faults| {
-        faults.extend(has_two_steps.then(|| Fault::late("The other nodes have read their files".to_owned())));
-        faults
-    })?;
-    Ok(Report { away, dry_run: mode == Mode::DryRun, ..report })
+    let report =
+        run_job_on_nodes(admin, &running, SettingsJob::Reload(mode)).await.map_err(|mut faults| {
+            faults.extend(
+                has_two_steps.then(|| {
+                    Fault::after_possible_change("The other nodes have read their files".to_owned())
+                }),
+            );
+            faults
+        })?;
+    Ok(Report { away, dry_run: mode == ApplyMode::DryRun, ..report })
 }
 
-/// Returns when this node has applied the changes that the running members know, or after a few seconds.
+/// Waits until this node has applied the changes of settings that the running members know, but at most a few seconds.
 pub async fn catch_up(admin: &Admin) {
     const FIRST_LINK_LIMIT: Duration = Duration::from_millis(300);
     const LIMIT: Duration = Duration::from_secs(3);
     let first_link = async {
         loop {
-            let status = admin.node.status().await;
+            let status = admin.node.cluster_status().await;
             if status.stopped_nodes.is_empty() || status.running_nodes.len() > 1 {
                 break;
             }
             sleep(POLL).await;
         }
     };
-    // The first node of a cluster starts without any other.
+    // The timeout is ignored, because the first node of a cluster has no other node to connect to.
     let _ = timeout(FIRST_LINK_LIMIT, first_link).await;
-    if timeout(LIMIT, Members::in_step(admin)).await.is_err() {
+    if timeout(LIMIT, Members::survey_until_in_sync(admin)).await.is_err() {
         tracing::warn!("clients are let in although other nodes may have newer settings");
     }
-    apply_known(admin).await;
+    apply_received_changes(admin).await;
 }
 
-/// Applies the changes that this node has received.
-pub async fn apply_known(admin: &Admin) {
-    // An alarm reports a failure.
-    let _ = admin.plugins.settings(SettingsJob::Confirm(Edits::new())).await;
+/// Applies the changes of settings that this node has received.
+pub async fn apply_received_changes(admin: &Admin) {
+    // The error is ignored here, because an alarm reports it.
+    let _ = admin.plugins.run_settings_job(SettingsJob::Confirm(Edits::new())).await;
 }
 
-async fn coordinate(admin: &Admin, order: Order, author: Author, mode: Mode) -> Outcome {
+async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome {
     let turn = timeout(2 * STEP_LIMIT, admin.settings_turn.lock()).await;
-    let _turn = turn.map_err(|_| Fault::only("other changes are in progress: try again"))?;
-    let Members { running, away, digests, .. } = Members::in_step(admin).await.complete()?;
+    let _turn = turn.map_err(|_| Fault::single("other changes are in progress: try again"))?;
+    let Members { running, away, digests, .. } =
+        Members::survey_until_in_sync(admin).await.require_all_capable()?;
     if digests.len() > 1 {
-        return Err(Fault::only("the nodes still exchange earlier changes: try again"));
+        return Err(Fault::single("the nodes still exchange earlier changes: try again"));
     }
     let history = History::of_node(&admin.node);
     let (undoes, edits) = match &order {
-        Order::Edit(request) => (None, request.edits(&history.values(), &admin.node.settings())?),
-        Order::Undo(id) => {
-            history.undo(id.as_deref()).map(|(id, edits)| (Some(id), edits)).map_err(Fault::only)?
+        ChangeRequest::Edit(request) => (None, request.edits(&history.values(), &admin.node.settings())?),
+        ChangeRequest::Undo(id) => {
+            history.plan_undo(id.as_deref()).map(|(id, edits)| (Some(id), edits)).map_err(Fault::single)?
         }
     };
-    let checked = perform(admin, &running, SettingsJob::Check(edits.clone())).await?;
-    if let Order::Edit(request) = &order {
+    let checked = run_job_on_nodes(admin, &running, SettingsJob::Check(edits.clone())).await?;
+    if let ChangeRequest::Edit(request) = &order {
         check_removed(request, &edits, &checked)?;
     }
-    let report = Report { away, dry_run: mode == Mode::DryRun, ..checked };
+    let report = Report { away, dry_run: mode == ApplyMode::DryRun, ..checked };
     if report.dry_run || edits.is_empty() {
         return Ok(report);
     }
-    let record = history.next(Clock::epoch().0, author, undoes, edits);
+    let record = history.new_record(Clock::epoch().0, author, undoes, edits);
     let report = commit(admin, record, report).await?;
     let obsolete: Vec<_> =
-        history.obsolete().into_iter().map(|id| (DefinitionKind::Settings.key(id), None)).collect();
-    // The next change repeats a removal that is lost.
+        history.obsolete_ids().into_iter().map(|id| (DefinitionKind::Settings.key(id), None)).collect();
+    // If deleting the obsolete records fails, the next change repeats it.
     let _ = records::write(&admin.node, obsolete).await;
     Ok(report)
 }
@@ -139,24 +145,25 @@ async fn coordinate(admin: &Admin, order: Order, author: Author, mode: Mode) -> 
 /// Refuses the removal of a listener or zone that no node has: its name is probably mistyped.
 fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Result<(), Faults> {
     let is_known = |name: &str| {
-        report.changes.iter().any(|change| config::cluster_values::object_of(&change.name) == Some(name))
+        report.changes.iter().any(|change| config::cluster_values::object_prefix(&change.name) == Some(name))
     };
     let mut removed = edits.keys().filter_map(|key| removed_object(key));
     let unknown = removed.find(|object| {
         request.remove.iter().any(|name| removed_object(name).unwrap_or(name.as_str()) == *object)
             && !is_known(object)
     });
-    unknown.map_or(Ok(()), |object| Err(Fault::only(format!("no running node has {object}"))))
+    unknown.map_or(Ok(()), |object| Err(Fault::single(format!("no running node has {object}"))))
 }
 
-/// Writes a change, and waits until the nodes use it. A port or a file may be gone since the check: then the change is taken back.
-async fn commit(admin: &Admin, record: Record, mut report: Report) -> Outcome {
+/// Writes a change, and waits until the nodes use it. Rolls it back if a port or file has become unavailable since the
+/// check.
+async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outcome {
     let key = DefinitionKind::Settings.key(&record.id);
     let confirm = Perform(SettingsJob::Confirm(record.edits.clone()));
     let written = records::write(&admin.node, vec![(key.clone(), Some(json!(record)))]).await;
     report.warnings.extend(written.err().map(|refusal| refusal.message));
-    let Members { running, digests, .. } = Members::in_step(admin).await;
-    let replies = ask(admin, &running, STEP_LIMIT, confirm.clone()).await;
+    let Members { running, digests, .. } = Members::survey_until_in_sync(admin).await;
+    let replies = query_nodes(admin, &running, STEP_LIMIT, confirm.clone()).await;
     let outcomes: Vec<_> = replies.into_iter().filter_map(|(node, reply)| Some((node, reply?))).collect();
     for node in report.nodes.iter().filter(|node| outcomes.iter().all(|(other, _)| other != *node)) {
         report
@@ -166,25 +173,28 @@ async fn commit(admin: &Admin, record: Record, mut report: Report) -> Outcome {
     report
         .warnings
         .extend((digests.len() > 1).then(|| "the change has not reached all nodes yet".to_owned()));
-    let Err(mut faults) = combine(outcomes) else { return Ok(Report { id: Some(record.id), ..report }) };
+    let Err(mut faults) = combine_outcomes(outcomes) else {
+        return Ok(Report { id: Some(record.id), ..report });
+    };
     let removed = records::write(&admin.node, vec![(key, None)]).await;
-    Members::in_step(admin).await;
-    if perform(admin, &running, confirm.0).await.is_err() || removed.is_err() {
-        faults
-            .push(Fault::late("The change is taken back, but not all nodes have confirmed that".to_owned()));
+    Members::survey_until_in_sync(admin).await;
+    if run_job_on_nodes(admin, &running, confirm.0).await.is_err() || removed.is_err() {
+        faults.push(Fault::after_possible_change(
+            "The change is taken back, but not all nodes have confirmed that".to_owned(),
+        ));
     }
     Err(faults)
 }
 
-async fn perform(admin: &Admin, nodes: &[String], job: SettingsJob) -> Outcome {
-    let may_have_changed = matches!(job, SettingsJob::Reload(Mode::Apply));
+async fn run_job_on_nodes(admin: &Admin, nodes: &[String], job: SettingsJob) -> Outcome {
+    let may_have_changed = matches!(job, SettingsJob::Reload(ApplyMode::Apply));
     let silent =
         || Err(vec![Fault { may_have_changed, ..Fault::from("the node does not answer".to_owned()) }]);
-    let replies = ask(admin, nodes, STEP_LIMIT, Perform(job)).await;
-    combine(replies.into_iter().map(|(node, reply)| (node, reply.unwrap_or_else(silent))).collect())
+    let replies = query_nodes(admin, nodes, STEP_LIMIT, Perform(job)).await;
+    combine_outcomes(replies.into_iter().map(|(node, reply)| (node, reply.unwrap_or_else(silent))).collect())
 }
 
-async fn ask<Q: Query>(
+async fn query_nodes<Q: Query>(
     admin: &Admin,
     nodes: &[String],
     limit: Duration,
@@ -194,17 +204,17 @@ async fn ask<Q: Query>(
     outcomes.into_iter().map(|(node, outcome)| (node, outcome.and_then(Result::ok))).collect()
 }
 
-/// A record never changes, so the ids are enough.
+/// Returns a digest of this node's settings history. A record never changes, so only the ids are hashed.
 fn digest(admin: &Admin) -> [u8; 32] {
     let records = admin.node.shared.access_control.lists().definitions(DefinitionKind::Settings);
     records.keys().fold(Sha256::new(), |hash, id| hash.chain_update(id.as_bytes())).finalize().into()
 }
 
-/// The members by their ability to take part in a change.
+/// The cluster members, grouped by whether they can take part in a change of settings.
 #[derive(Default)]
 pub(super) struct Members {
     pub running: Vec<String>,
-    /// The different digests of these nodes.
+    /// The distinct digests of the settings histories of the running nodes.
     digests: BTreeSet<[u8; 32]>,
     pub away: Vec<String>,
     pub older: Vec<String>,
@@ -215,18 +225,19 @@ impl Members {
     pub async fn survey(admin: &Admin, scope: Scope) -> Members {
         let (mut members, mut current) = (Members::default(), Vec::new());
         if scope == Scope::Cluster {
-            members.away = admin.node.status().await.stopped_nodes;
+            members.away = admin.node.cluster_status().await.stopped_nodes;
         }
         let names = query::nodes_in(&admin.node, scope).await;
-        // An older node never answers the queries of this file. They came with the same release as draining.
-        for (name, reply) in ask(admin, &names, TIMEOUT, ReadBroker).await {
+        // Check the release first: an older node never answers the queries of this file. They were added together with
+        // draining.
+        for (name, reply) in query_nodes(admin, &names, TIMEOUT, ReadBroker).await {
             match reply {
                 Some(reply) if reply.can_drain => current.push(name),
                 Some(_) => members.older.push(name),
                 None => members.silent.push(name),
             }
         }
-        for (name, reply) in ask(admin, &current, TIMEOUT, ReadDigest).await {
+        for (name, reply) in query_nodes(admin, &current, TIMEOUT, ReadDigest).await {
             members.digests.extend(reply.flatten());
             match reply {
                 Some(Some(_)) => members.running.push(name),
@@ -237,8 +248,8 @@ impl Members {
         members
     }
 
-    /// Repeats the survey until all nodes have the same changes, or for some seconds.
-    async fn in_step(admin: &Admin) -> Members {
+    /// Repeats the survey until all nodes have the same settings history, but at most for a few seconds.
+    async fn survey_until_in_sync(admin: &Admin) -> Members {
         let end = Instant::now() + TIMEOUT;
         loop {
             let members = Members::survey(admin, Scope::Cluster).await;
@@ -249,8 +260,8 @@ impl Members {
         }
     }
 
-    /// Fails if a node runs that cannot check a change.
-    fn complete(self) -> Result<Members, Faults> {
+    /// Fails if a running node cannot check a change, because it runs an older release or does not answer.
+    fn require_all_capable(self) -> Result<Members, Faults> {
         let older =
             "the node runs an older release, which cannot change settings while it runs: upgrade it first";
         let unable = [(&self.older, older), (&self.silent, "the node does not answer")];

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Subscription;
 use crate::rest::{Code, Refusal, Request, Result};
 
-/// Conditions on a subscription. All that are set must hold.
+/// Filter conditions for the list of subscriptions. A subscription must meet every condition that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubscriptionFilter {
@@ -15,16 +15,16 @@ pub struct SubscriptionFilter {
     /// The name of a shared group.
     share: Option<String>,
     qos: Option<u8>,
-    /// A topic that the filter matches.
+    /// A topic that the subscription's topic filter must match.
     match_topic: Option<String>,
 }
 
-/// The fields of the query that are conditions.
+/// The names of the query parameters that filter the list of subscriptions.
 pub(super) const FILTERS: [&str; 5] = ["clientid", "topic", "share", "qos", "_match_topic"];
 
 impl SubscriptionFilter {
     /// Reads the filters of a request; `None` if it has none.
-    pub(super) fn of(request: &Request) -> Result<Option<SubscriptionFilter>> {
+    pub(super) fn from_request(request: &Request) -> Result<Option<SubscriptionFilter>> {
         let text = |name: &str| request.query(name).map(str::to_owned);
         let qos = request.query("qos").map(|qos| match qos {
             "0" => Ok(0),
@@ -34,8 +34,8 @@ impl SubscriptionFilter {
         });
         let query = SubscriptionFilter {
             clientid: text("clientid"),
-            // 4.4 decodes it twice, so its clients encode it twice.
-            topic: text("topic").map(|topic| decoded_again(&topic)),
+            // EMQ X 4.4 percent-decodes the topic twice, so its API clients encode it twice.
+            topic: text("topic").map(|topic| percent_decode(&topic)),
             share: text("share"),
             qos: qos.transpose()?,
             match_topic: text("_match_topic"),
@@ -43,7 +43,7 @@ impl SubscriptionFilter {
         Ok(Some(query).filter(|query| *query != SubscriptionFilter::default()))
     }
 
-    /// True if `topic` is set: then 4.4 tells the count.
+    /// True if the filter has `topic`. EMQ X 4.4 then reports the total count, although the list is filtered.
     pub(super) fn is_by_topic(&self) -> bool {
         self.topic.is_some()
     }
@@ -55,7 +55,7 @@ impl SubscriptionFilter {
         is(&self.clientid, &subscription.clientid)
             && (is(&self.topic, filter)
                 || is(&self.topic, &subscription.topic)
-                || is(&self.topic, &subscription.classic_topic()))
+                || is(&self.topic, &subscription.emqx4_topic()))
             && self.share.as_ref().is_none_or(|wanted| Some(wanted.as_str()) == group)
             && self.qos.is_none_or(|wanted| wanted == subscription.qos)
             && self.match_topic.as_ref().is_none_or(|wanted| is_match(wanted, filter))
@@ -71,8 +71,8 @@ fn is_match(wanted: &str, filter: &str) -> bool {
     }
 }
 
-/// Decodes percent-encoding. A `%` without two digits stays.
-fn decoded_again(text: &str) -> String {
+/// Decodes percent-encoding. A `%` that is not followed by two hex digits is kept.
+fn percent_decode(text: &str) -> String {
     let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let Some((first, behind)) = rest.split_first() {
         let digits = behind.first_chunk::<2>().and_then(|digits| std::str::from_utf8(digits).ok());
@@ -92,7 +92,7 @@ mod tests {
         for (given, expected) in
             [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff")]
         {
-            assert_eq!(decoded_again(given), expected, "{given}");
+            assert_eq!(percent_decode(given), expected, "{given}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Passwords that have matched their hash since the start of this process. argon2id takes tens of milliseconds, so without this a
-//! fleet that comes back at once would need minutes.
+//! A cache of the passwords that have matched their hash since this process started. argon2id takes tens of milliseconds, so
+//! without the cache a mass reconnect would take minutes.
 //!
-//! An entry is a digest of a random key, the stored hash and the password. So it counts for nothing once the password has changed.
+//! A cache entry is a digest of a random key, the stored hash and the password. So a password change invalidates it.
 
 use std::collections::HashSet;
 
@@ -10,29 +10,29 @@ use sha2::{Digest, Sha256};
 
 use crate::passwords::verify;
 
-/// Entries of each of the two generations. When the newer one is full, the older one is forgotten.
+/// Maximum number of entries in each of the two cache generations. When the newer one is full, the older one is dropped.
 const GENERATION_MAX: usize = 400_000;
 
-pub(crate) struct Verified {
+pub(crate) struct VerifiedPasswordCache {
     key: [u8; 32],
-    /// The newer one first.
+    /// The two generations of cache entries, the newer generation first.
     generations: Mutex<[HashSet<[u8; 16]>; 2]>,
 }
 
-impl Verified {
-    pub fn new() -> Verified {
-        Verified { key: platform::random::bytes(), generations: Mutex::default() }
+impl VerifiedPasswordCache {
+    pub fn new() -> VerifiedPasswordCache {
+        VerifiedPasswordCache { key: platform::random::bytes(), generations: Mutex::default() }
     }
 
-    /// True if the password matches one of the hashes. Only a right password is quicker the second time.
-    pub fn matches_one(&self, hashes: &[String], password: &[u8]) -> bool {
+    /// Returns whether the password matches any of the hashes. Only correct passwords are cached, so wrong ones stay slow.
+    pub fn matches_any_hash(&self, hashes: &[String], password: &[u8]) -> bool {
         let is_known = |hash: &&String| {
-            let entry = self.entry(hash, password);
+            let entry = self.cache_key(hash, password);
             self.generations.lock().iter().any(|generation| generation.contains(&entry))
         };
         let matching =
             hashes.iter().find(is_known).or_else(|| hashes.iter().find(|hash| verify(hash, password)));
-        matching.inspect(|hash| self.remember(self.entry(hash, password))).is_some()
+        matching.inspect(|hash| self.remember(self.cache_key(hash, password))).is_some()
     }
 
     fn remember(&self, entry: [u8; 16]) {
@@ -43,7 +43,7 @@ impl Verified {
         newer.insert(entry);
     }
 
-    fn entry(&self, hash: &str, password: &[u8]) -> [u8; 16] {
+    fn cache_key(&self, hash: &str, password: &[u8]) -> [u8; 16] {
         let parts = [&self.key, &hash.len().to_be_bytes()[..], hash.as_bytes(), password];
         let digest = parts.iter().fold(Sha256::new(), Sha256::chain_update).finalize();
         std::array::from_fn(|at| digest[at])
@@ -57,17 +57,18 @@ mod tests {
 
     #[test]
     fn a_remembered_password_counts_for_its_hash_alone() {
-        let (verified, [old, new]) = (Verified::new(), [b"old", b"new"].map(|it| [hash(it).expect("short")]));
-        assert!(verified.matches_one(&old, b"old"));
-        assert!(!verified.matches_one(&old, b"new") && !verified.matches_one(&new, b"old"));
+        let (verified, [old, new]) =
+            (VerifiedPasswordCache::new(), [b"old", b"new"].map(|it| [hash(it).expect("short")]));
+        assert!(verified.matches_any_hash(&old, b"old"));
+        assert!(!verified.matches_any_hash(&old, b"new") && !verified.matches_any_hash(&new, b"old"));
         assert_eq!(verified.generations.lock()[0].len(), 1, "wrong passwords take no room");
     }
 
     #[test]
     fn a_remembered_password_is_not_hashed_again() {
-        let (verified, unreadable) = (Verified::new(), ["no hash".to_owned()]);
-        assert!(!verified.matches_one(&unreadable, b"secret"));
-        verified.remember(verified.entry(&unreadable[0], b"secret"));
-        assert!(verified.matches_one(&unreadable, b"secret"));
+        let (verified, unreadable) = (VerifiedPasswordCache::new(), ["no hash".to_owned()]);
+        assert!(!verified.matches_any_hash(&unreadable, b"secret"));
+        verified.remember(verified.cache_key(&unreadable[0], b"secret"));
+        assert!(verified.matches_any_hash(&unreadable, b"secret"));
     }
 }

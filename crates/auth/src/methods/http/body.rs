@@ -1,6 +1,7 @@
-//! The body of an answer with status 200. In EMQ X 4.4 the status decides, and a service for EMQX 5 has its verdict in the body.
+//! Parses the body of a response with status 200. In EMQ X 4.4 the status decides; a service for EMQX 5 puts its verdict in
+//! the body.
 //!
-//! The content type is not asked, as many services send a wrong one. A body can only take away from what the status grants.
+//! The content type is ignored, as many services send a wrong one. A body can only restrict what the status grants.
 
 use std::borrow::Cow;
 
@@ -8,17 +9,17 @@ use config::text_file;
 use net::http::BODY_BYTES_MAX;
 use serde_json::{Map, Value};
 
-/// The fields of a JSON object or a form. Any other body has none.
+/// The fields of a response body that is a JSON object or a form. Any other body has no fields.
 pub(super) struct Body {
     fields: Map<String, Value>,
-    /// True for an object that is longer than the node reads.
+    /// Whether the body is a JSON object that was truncated because it exceeds the size limit.
     pub is_cut_json: bool,
 }
 
 /// The meaning of the field `result`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Also for a missing or unknown value: services for 4.4 answer with `{"result": "ok"}` and the like.
+    /// The client is allowed. Also used for a missing or unknown value: services for 4.4 send `{"result": "ok"}` or similar.
     Allow,
     Deny,
     /// The next source decides.
@@ -27,14 +28,14 @@ pub(super) enum Decision {
 
 const RESULT: &str = "result";
 const IS_SUPERUSER: &str = "is_superuser";
-/// Fields in which services for other brokers say no, with `false`.
+/// Fields that services written for other brokers set to `false` to deny a client.
 const FLAGS: [&str; 6] = ["allow", "allowed", "authenticated", "authorized", "ok", "success"];
-/// Values of `result` that say no. Numbers are not among them, as 0 is both "false" and "no error".
+/// Values of `result` that deny a client. Numbers are not included, as 0 can mean both "false" and "no error".
 const DENIALS: &str =
     "deny denied false no reject rejected refuse refused forbidden unauthorized fail failed failure error";
 
 impl Body {
-    pub fn read(bytes: &[u8]) -> Body {
+    pub fn parse(bytes: &[u8]) -> Body {
         let text = match bytes {
             [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => {
                 text_file::decode(bytes, None).unwrap_or_default().into()
@@ -42,18 +43,18 @@ impl Body {
             _ => String::from_utf8_lossy(bytes),
         };
         let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace()).trim_end();
-        // A framework makes a JSON string of the JSON that its handler returns as text.
+        // Some web frameworks wrap the JSON text that a handler returns in a JSON string, so unwrap it.
         let inner = text.starts_with('"').then(|| serde_json::from_str::<String>(text).ok()).flatten();
         let fields = match inner.as_deref().map_or(text, str::trim) {
             text if text.starts_with('{') && inner.is_none() => {
                 serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
             }
-            word if decision_of(word) != Decision::Allow => {
+            word if decision_for_word(word) != Decision::Allow => {
                 Map::from_iter([(RESULT.to_owned(), word.into())])
             }
             text => fields_of_form(text)
                 .filter(|fields| !fields.is_empty())
-                .unwrap_or_else(|| fields_behind_output(text)),
+                .unwrap_or_else(|| fields_in_mixed_output(text)),
         };
         Body { fields, is_cut_json: bytes.len() > BODY_BYTES_MAX && text.starts_with('{') }
     }
@@ -62,16 +63,18 @@ impl Body {
         let result = self.fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(RESULT));
         match result.map(|(_, value)| value) {
             Some(Value::String(word)) if word.trim().eq_ignore_ascii_case("allow") => Decision::Allow,
-            Some(Value::String(word)) if decision_of(word) != Decision::Allow => decision_of(word),
+            Some(Value::String(word)) if decision_for_word(word) != Decision::Allow => {
+                decision_for_word(word)
+            }
             Some(Value::Bool(false)) => Decision::Deny,
-            // Open Policy Agent has its decisions there.
+            // Open Policy Agent puts its decision in an object under `result`.
             Some(Value::Object(inner)) if has_false_flag(inner) => Decision::Deny,
             _ if has_false_flag(&self.fields) => Decision::Deny,
             _ => Decision::Allow,
         }
     }
 
-    /// For the answer to the superuser request.
+    /// Returns whether this response to a superuser request makes the client a superuser.
     pub fn grants_superuser(&self) -> bool {
         let is_no = |value: &Value| match value {
             Value::String(word) => ["false", "0", "null", ""].contains(&&*word.trim().to_ascii_lowercase()),
@@ -85,7 +88,7 @@ impl Body {
     }
 }
 
-fn decision_of(word: &str) -> Decision {
+fn decision_for_word(word: &str) -> Decision {
     let is = |other: &str| word.trim().eq_ignore_ascii_case(other);
     match DENIALS.split(' ').any(is) {
         true => Decision::Deny,
@@ -101,7 +104,7 @@ fn has_false_flag(fields: &Map<String, Value>) -> bool {
     })
 }
 
-/// Finds the verdict in an object that is cut off or followed by other output, such as a warning of the service's framework.
+/// Finds the verdict in a JSON object that is truncated or followed by other output, such as a framework's warning.
 fn fields_of_broken_json(text: &str) -> Map<String, Value> {
     if let Some(Ok(fields)) = serde_json::Deserializer::from_str(text).into_iter().next() {
         return fields;
@@ -115,8 +118,8 @@ fn fields_of_broken_json(text: &str) -> Map<String, Value> {
     [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).filter_map(field).collect()
 }
 
-/// Finds the verdict in XML, or in an object that follows other output. Such an object sets no mountpoint, and a list has no verdict.
-fn fields_behind_output(text: &str) -> Map<String, Value> {
+/// Finds the verdict in XML, or in a JSON object after other output. It sets no mountpoint. A JSON list has no verdict.
+fn fields_in_mixed_output(text: &str) -> Map<String, Value> {
     if let Some((word, _)) = text.split_once("<result>").and_then(|(_, rest)| rest.split_once('<')) {
         return Map::from_iter([(RESULT.to_owned(), word.into())]);
     }
@@ -126,7 +129,7 @@ fn fields_behind_output(text: &str) -> Map<String, Value> {
     fields
 }
 
-/// Returns `None` if the text is no form, such as a page with a link. Only JSON sets a mountpoint, as in 4.4.
+/// Parses a form body. Returns `None` for other text, such as HTML with a link. As in 4.4, only JSON sets a mountpoint.
 fn fields_of_form(text: &str) -> Option<Map<String, Value>> {
     let mut fields = Map::new();
     for pair in text.split('&') {
@@ -134,16 +137,16 @@ fn fields_of_form(text: &str) -> Option<Map<String, Value>> {
         if name.contains(['<', '"']) {
             return None;
         }
-        let name = decoded(name);
+        let name = percent_decode(name);
         if [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).any(|known| known == name.trim()) {
-            fields.insert(name.trim().to_owned(), decoded(value).into());
+            fields.insert(name.trim().to_owned(), percent_decode(value).into());
         }
     }
     Some(fields)
 }
 
-/// Undoes the encoding of forms for ASCII, which is enough for the words that count.
-fn decoded(text: &str) -> Cow<'_, str> {
+/// Percent-decodes form text. Only ASCII is decoded correctly, which is enough for the known field names and values.
+fn percent_decode(text: &str) -> Cow<'_, str> {
     if !text.contains(['%', '+']) {
         return text.into();
     }
@@ -186,7 +189,7 @@ mod tests {
                 "<answer><result>?</result></answer>",
             ] {
                 for text in [pattern.replace('?', word), pattern.replace('?', &word.to_uppercase())] {
-                    let body = Body::read(text.as_bytes());
+                    let body = Body::parse(text.as_bytes());
                     assert_eq!((body.decision(), body.grants_superuser()), (decision, false), "{text}");
                 }
             }
@@ -210,7 +213,7 @@ mod tests {
             br#"{"success":false,"result":null}"#,
             b"allowed=false",
         ] {
-            assert_eq!(Body::read(bytes).decision(), Decision::Deny, "{bytes:?}");
+            assert_eq!(Body::parse(bytes).decision(), Decision::Deny, "{bytes:?}");
         }
     }
 
@@ -235,7 +238,7 @@ mod tests {
             "last_result=deny",
             r#"<a href="/?a=1&result=deny&b">"#,
         ] {
-            let body = Body::read(text.as_bytes());
+            let body = Body::parse(text.as_bytes());
             assert_eq!((body.decision(), body.grants_superuser()), (Decision::Allow, true), "{text}");
         }
     }
@@ -245,7 +248,7 @@ mod tests {
         let objects =
             ["false", "\"false\"", "0", "\"0\"", "null"].map(|no| format!("{{\"is_superuser\":{no}}}"));
         for text in objects.iter().map(String::as_str).chain(["result=allow&is_superuser=false"]) {
-            let body = Body::read(text.as_bytes());
+            let body = Body::parse(text.as_bytes());
             assert_eq!((body.decision(), body.grants_superuser()), (Decision::Allow, false), "{text}");
         }
     }

@@ -4,18 +4,18 @@ use broker::access::Verdict;
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use serde_json::Value;
 
-/// Reads a claim. One that has no sense allows nothing.
-pub(crate) fn rules(claim: &Value) -> Rules {
+/// Parses the ACL claim of a token. An invalid claim allows nothing.
+pub(crate) fn rules_from_claim(claim: &Value) -> Rules {
     if let Value::Array(list) = claim {
-        return crate::back_end::rule::rules(list).unwrap_or_default();
+        return crate::back_end::rule::parse_rules(list).unwrap_or_default();
     }
     let lists = [("pub", Operations::Publish), ("sub", Operations::Subscribe), ("all", Operations::Both)];
-    let rule = |(name, operations)| Some(allowed(operations, claim.get(name)?.as_array()?));
+    let rule = |(name, operations)| Some(allow_rule(operations, claim.get(name)?.as_array()?));
     Rules(lists.into_iter().filter_map(rule).collect())
 }
 
-/// Allows all topics of a list.
-fn allowed(operations: Operations, topics: &[Value]) -> Rule {
+/// Returns a rule that allows `operations` on all topics of a list.
+fn allow_rule(operations: Operations, topics: &[Value]) -> Rule {
     let topics = topics.iter().filter_map(Value::as_str).map(|topic| Topics::Filter(topic.to_owned()));
     Rule {
         verdict: Verdict::Allow,

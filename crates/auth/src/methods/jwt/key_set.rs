@@ -14,60 +14,60 @@ use tokio::time::Instant;
 use super::jwk;
 use super::keys::Key;
 
-/// Longest key set.
+/// Maximum size of a downloaded key set, in bytes.
 const BYTES_MAX: usize = 1 << 20;
-/// Shortest time between a fetch and the next one that a token causes. Tokens with made-up keys cause no more.
+/// Minimum time before a token can trigger another fetch, so that tokens with made-up key ids cannot flood the server.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// Keys by their ids.
 type Keys = HashMap<String, Arc<[Key]>>;
 
 pub(crate) struct KeySet {
-    source: Arc<Source>,
+    source: Arc<KeySetFetcher>,
     interval: Duration,
-    /// The task that fetches the set at the interval, since the first request. It ends with this object.
+    /// The task that refetches the key set periodically. It starts with the first request and ends on drop.
     renewal: Mutex<JoinSet<()>>,
 }
 
 /// Result of the search for a key.
-pub(crate) enum Lookup {
+pub(crate) enum KeyLookup {
     Found(Arc<[Key]>),
     /// The set has no such key.
     Unknown,
-    /// The known keys do not include it, and newer ones cannot be fetched.
+    /// The key is not among the cached keys, and fetching the current key set has failed.
     NotRenewed,
-    /// There are no keys yet, for this reason.
+    /// The key set has never been fetched successfully. The text is the last error.
     NeverFetched(String),
 }
 
-struct Source {
+struct KeySetFetcher {
     url: Secret,
-    /// The URL without a login and a query, for messages.
+    /// The URL without credentials and query string, for log and error messages.
     shown: String,
     client: Client,
     timeout: Duration,
     /// Ids and problems of the keys in the last set. Each is logged once.
     problems: Mutex<BTreeSet<(String, String)>>,
-    /// `None` until the first success.
+    /// The cached keys; `None` until the first successful fetch.
     keys: Mutex<Option<Arc<Keys>>>,
-    /// Time and outcome of the last fetch. It is locked during a fetch, so that there is one at a time.
+    /// Time and outcome of the last fetch. The lock is held during a fetch, so that only one runs at a time.
     last: tokio::sync::Mutex<Option<(Instant, Result<(), String>)>>,
 }
 
 impl KeySet {
     /// # Errors
-    /// The certificates of the system's authorities cannot be read.
+    /// The system's CA certificates cannot be read.
     pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
         let text = url.reveal();
         let client = Client::new(text, &ClientTls::default());
-        // The query may hold a key. An `@` behind a `?` may belong to the query or end a password, so no part is safe to show.
+        // The query may hold a secret. An `@` after the `?` may be in the query or end a password, so then show nothing.
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let shown = if query.contains('@') {
             "auth.jwt.jwks".to_owned()
         } else {
-            config::value::without_login(address).0
+            config::value::split_credentials(address).0
         };
-        let source = Source {
+        let source = KeySetFetcher {
             url: url.clone(),
             shown,
             client: client.map_err(|why| format!("auth.jwt.jwks: {why}"))?,
@@ -79,23 +79,23 @@ impl KeySet {
         Ok(KeySet { source: Arc::new(source), interval, renewal: Mutex::default() })
     }
 
-    /// Finds the keys with this id. An unknown one is worth a fetch, if the last one is some seconds old.
-    pub async fn find(&self, id: &str) -> Lookup {
+    /// Finds the keys with this id. An unknown id triggers a fetch, unless the last fetch was less than [`PAUSE`] ago.
+    pub async fn find(&self, id: &str) -> KeyLookup {
         self.start_renewal();
         if let Some(keys) = self.source.get(id) {
-            return Lookup::Found(keys);
+            return KeyLookup::Found(keys);
         }
         let outcome = self.source.fetch(PAUSE).await;
         match (self.source.get(id), outcome) {
-            (Some(keys), _) => Lookup::Found(keys),
-            (None, Ok(())) => Lookup::Unknown,
-            (None, Err(_)) if self.source.keys.lock().is_some() => Lookup::NotRenewed,
-            (None, Err(why)) => Lookup::NeverFetched(why),
+            (Some(keys), _) => KeyLookup::Found(keys),
+            (None, Ok(())) => KeyLookup::Unknown,
+            (None, Err(_)) if self.source.keys.lock().is_some() => KeyLookup::NotRenewed,
+            (None, Err(why)) => KeyLookup::NeverFetched(why),
         }
     }
 
-    /// Returns the keys with this id, if they were fetched.
-    pub fn known(&self, id: &str) -> Option<Arc<[Key]>> {
+    /// Returns the cached keys with this id, without a fetch.
+    pub fn cached_keys(&self, id: &str) -> Option<Arc<[Key]>> {
         self.source.get(id)
     }
 
@@ -113,7 +113,7 @@ impl KeySet {
     }
 }
 
-impl Source {
+impl KeySetFetcher {
     fn get(&self, id: &str) -> Option<Arc<[Key]>> {
         self.keys.lock().as_ref()?.get(id).cloned()
     }
@@ -143,14 +143,14 @@ impl Source {
 
     async fn download(&self) -> Result<Keys, String> {
         let answer = self.client.get(self.url.reveal()).timeout(self.timeout).send().await?;
-        let body = answer.successful()?.body(BYTES_MAX).await?;
+        let body = answer.require_success()?.body(BYTES_MAX).await?;
         let set: Value = serde_json::from_slice(&body).map_err(|_| "the answer is no JSON")?;
         let entries = set.get("keys").and_then(Value::as_array).ok_or("the answer has no list `keys`")?;
-        Ok(self.read(entries))
+        Ok(self.parse_entries(entries))
     }
 
     /// Reads the entries of a set, and logs new problems with them.
-    fn read(&self, entries: &[Value]) -> Keys {
+    fn parse_entries(&self, entries: &[Value]) -> Keys {
         let mut keys: HashMap<String, Vec<Key>> = HashMap::new();
         let mut problems = BTreeSet::new();
         for entry in entries {
@@ -159,7 +159,7 @@ impl Source {
                 problems.insert((String::new(), "it is not used: it has no kid".to_owned()));
                 continue;
             };
-            let found = jwk::keys(entry).unwrap_or_else(|why| {
+            let found = jwk::parse_keys(entry).unwrap_or_else(|why| {
                 problems.insert((id.to_owned(), format!("it is not used: {why}")));
                 Vec::new()
             });

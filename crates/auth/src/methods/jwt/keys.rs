@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
-use config::foreign_file::{self, Expected};
+use config::foreign_file::{self, ExpectedFormat};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::pkey::{Id, PKey, Public};
@@ -32,13 +32,13 @@ static PUBLIC_ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 11] = [
 const RSA_BITS: RangeInclusive<u32> = 1024..=8192;
 const RSA_BITS_SAFE: u32 = 2048;
 
-/// A key for one algorithm. So a public key never serves as the secret of an HMAC.
+/// A key that is bound to one algorithm, so that a public key can never be used as an HMAC secret.
 pub(crate) struct Key {
     algorithm: &'static str,
-    material: Material,
+    material: KeyMaterial,
 }
 
-enum Material {
+enum KeyMaterial {
     Secret(Box<hmac::Key>),
     Public(ParsedPublicKey),
     /// `aws-lc-rs` lacks most algorithms for keys below [`RSA_BITS_SAFE`].
@@ -47,23 +47,23 @@ enum Material {
 }
 
 impl Key {
-    /// Returns whether the key is for this algorithm. Some signers name the curve in place of `EdDSA`.
-    pub fn serves(&self, algorithm: &str) -> bool {
+    /// Returns whether the key is for this algorithm. Some signers give the curve name instead of `EdDSA`.
+    pub fn supports_algorithm(&self, algorithm: &str) -> bool {
         self.algorithm == if matches!(algorithm, "Ed25519" | "Ed448") { "EdDSA" } else { algorithm }
     }
 
     pub fn is_weak(&self) -> bool {
-        matches!(self.material, Material::ShortRsa(_))
+        matches!(self.material, KeyMaterial::ShortRsa(_))
     }
 
     pub fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
         match &self.material {
-            Material::Secret(key) => hmac::verify(key, message, signature).is_ok(),
-            Material::Public(key) => key.verify_sig(message, signature).is_ok(),
-            Material::Ed448(key) => Verifier::new_without_digest(key)
+            KeyMaterial::Secret(key) => hmac::verify(key, message, signature).is_ok(),
+            KeyMaterial::Public(key) => key.verify_sig(message, signature).is_ok(),
+            KeyMaterial::Ed448(key) => Verifier::new_without_digest(key)
                 .and_then(|mut verifier| verifier.verify_oneshot(signature, message))
                 .unwrap_or(false),
-            Material::ShortRsa(key) => rsa_verifier(key, self.algorithm)
+            KeyMaterial::ShortRsa(key) => rsa_verifier(key, self.algorithm)
                 .and_then(|mut verifier| verifier.verify_oneshot(signature, message))
                 .unwrap_or(false),
         }
@@ -83,15 +83,15 @@ fn rsa_verifier<'a>(key: &'a PKey<Public>, algorithm: &str) -> Result<Verifier<'
     Ok(verifier)
 }
 
-/// Returns the keys of a shared secret.
-pub(crate) fn of_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
+/// Returns one HMAC key per algorithm for a shared secret.
+pub(crate) fn from_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
     SECRET_ALGORITHMS.into_iter().map(move |(algorithm, hash)| Key {
         algorithm,
-        material: Material::Secret(Box::new(hmac::Key::new(hash, secret))),
+        material: KeyMaterial::Secret(Box::new(hmac::Key::new(hash, secret))),
     })
 }
 
-/// Reads the public key in a PEM file, or that of a certificate or, as in 4.4, of a private key.
+/// Reads a public key from a PEM file, which may also hold a certificate or, as in EMQ X 4.4, a private key.
 ///
 /// # Errors
 /// The reason why the file cannot be used.
@@ -104,24 +104,24 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
         PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der()
     };
     let no_key = |_| {
-        foreign_file::explain(&text, Expected::Pem)
+        foreign_file::explain(&text, ExpectedFormat::Pem)
             .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
     };
-    let keys = of_public_key(&public().or_else(|_| private()).map_err(no_key)?)?;
+    let keys = from_public_key(&public().or_else(|_| private()).map_err(no_key)?)?;
     if keys.iter().any(Key::is_weak) {
         tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }
     Ok(keys)
 }
 
-/// Returns the keys of a public key: `SubjectPublicKeyInfo`, or a point of a curve.
+/// Returns one key per matching algorithm for a public key, given as `SubjectPublicKeyInfo` or as a curve point.
 ///
 /// # Errors
-/// No algorithm fits.
-pub(crate) fn of_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
+/// No supported algorithm matches the key.
+pub(crate) fn from_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
     let rsa = match PKey::public_key_from_der(bytes) {
         Ok(key) if key.id() == Id::ED448 => {
-            return Ok(vec![Key { algorithm: "EdDSA", material: Material::Ed448(key) }]);
+            return Ok(vec![Key { algorithm: "EdDSA", material: KeyMaterial::Ed448(key) }]);
         }
         other => other.ok().filter(|key| key.id() == Id::RSA && RSA_BITS.contains(&key.bits())),
     };
@@ -129,8 +129,8 @@ pub(crate) fn of_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
         PUBLIC_ALGORITHMS.iter().filter(|(algorithm, _)| algorithm.starts_with(['R', 'P']) == rsa.is_some());
     let fitting = of_its_kind.filter_map(|(algorithm, rules)| {
         let material = match &rsa {
-            Some(key) if key.bits() < RSA_BITS_SAFE => Material::ShortRsa(key.clone()),
-            _ => Material::Public(ParsedPublicKey::new(*rules, bytes).ok()?),
+            Some(key) if key.bits() < RSA_BITS_SAFE => KeyMaterial::ShortRsa(key.clone()),
+            _ => KeyMaterial::Public(ParsedPublicKey::new(*rules, bytes).ok()?),
         };
         Some(Key { algorithm, material })
     });

@@ -1,4 +1,4 @@
-//! Password hashes of directories: `{SCHEME}` and a text in Base64 (RFC 2307).
+//! Password hashes in LDAP directories: `{SCHEME}` followed by Base64 text (RFC 2307).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
 use crate::back_end::password_hash::PasswordHash;
-use crate::passwords::is_equal;
+use crate::passwords::constant_time_eq;
 
 /// Hashes a password and its salt.
 type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
@@ -16,7 +16,7 @@ type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
 /// Returns whether one of the values of an entry was made from the password (RFC 4519, 2.41).
 ///
 /// # Errors
-/// None fits, and one cannot be checked.
+/// No value matches, and at least one value cannot be checked.
 pub(crate) async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<bool, Fault> {
     let mut outcome = Ok(false);
     for stored in values {
@@ -28,10 +28,10 @@ pub(crate) async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<boo
     outcome
 }
 
-/// Returns whether a stored value was made from the password. A value without a scheme fits none.
+/// Returns whether a stored value was made from the password. A value without a scheme matches no password.
 ///
 /// # Errors
-/// The scheme is unknown, or the value is not in its form.
+/// The scheme is unknown, or the value does not have the format of its scheme.
 async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
     // Some tools store the whole value in Base64 once more.
     let decoded = STANDARD.decode(stored).ok().filter(|inner| inner.starts_with(b"{"));
@@ -73,7 +73,7 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
     else {
         return Err(Fault::BadAnswer(format!("the {{{scheme}}} in the entry has a wrong length")));
     };
-    Ok(is_equal(&digest(password, salt), hash))
+    Ok(constant_time_eq(&digest(password, salt), hash))
 }
 
 fn digest<D: Digest>(password: &[u8], salt: &[u8]) -> Vec<u8> {

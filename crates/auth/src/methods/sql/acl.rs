@@ -4,15 +4,15 @@ use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, 
 use broker::access::{QoS, Verdict};
 use connectors::sql::Value;
 
-/// Turns rows into rules. The last row is the first rule, as in 4.4: users rely on it, as it decides between contradicting rows.
+/// Converts rows to rules. The last row becomes the first rule, as in 4.4: users rely on this order when rows conflict.
 ///
 /// # Errors
-/// A row has no sense. As it may deny the operation, the others do not count either.
-pub(crate) fn rules(rows: &[Vec<Value>]) -> Result<Rules, String> {
-    rows.iter().rev().map(|row| rule(row)).collect::<Result<_, _>>().map(Rules)
+/// A row is invalid. Because that row might deny the operation, all rows are rejected.
+pub(crate) fn rules_from_rows(rows: &[Vec<Value>]) -> Result<Rules, String> {
+    rows.iter().rev().map(|row| rule_from_row(row)).collect::<Result<_, _>>().map(Rules)
 }
 
-fn rule(row: &[Value]) -> Result<Rule, String> {
+fn rule_from_row(row: &[Value]) -> Result<Rule, String> {
     let [allow, ipaddr, username, client_id, access, topic, more @ ..] = row else {
         return Err("it must return allow, ipaddr, username, clientid, access and topic".into());
     };
@@ -35,7 +35,7 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
     match more {
         [] => {}
         [qos, retain] => {
-            if conditions_of(qos, retain, &mut conditions).is_none() {
+            if parse_conditions(qos, retain, &mut conditions).is_none() {
                 return Err(format!(
                     "a row has qos = {qos} and retain = {retain}, which must be like 1 or \"0,1\", and 0 or 1"
                 ));
@@ -51,7 +51,7 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
             let [address, username, client_id] = columns.map(|text| text.filter(|text| !text.is_empty()));
             let mut all = Vec::new();
             if let Some(address) = address {
-                match ClientMatcher::network(address) {
+                match ClientMatcher::parse_network(address) {
                     Some(network) => all.push(network),
                     None => return wrong("ipaddr", ipaddr, "an address or a network such as 10.0.0.0/8"),
                 }
@@ -65,7 +65,7 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
 }
 
 /// Reads the QoS and the retain flag that a row applies to. NULL and the empty text stand for any.
-fn conditions_of(qos: &Value, retain: &Value, conditions: &mut Conditions) -> Option<()> {
+fn parse_conditions(qos: &Value, retain: &Value, conditions: &mut Conditions) -> Option<()> {
     let mut add = |qos: i64| {
         conditions.add(QoS::from_bits(u8::try_from(qos).ok()?)?);
         Some(())
@@ -88,7 +88,7 @@ fn conditions_of(qos: &Value, retain: &Value, conditions: &mut Conditions) -> Op
 
 #[cfg(test)]
 mod tests {
-    use broker::access::{Operation, Subject};
+    use broker::access::{AclSubject, Operation};
 
     use super::*;
 
@@ -104,7 +104,7 @@ mod tests {
 
     fn decide(rows: &[&str], operation: Operation, topic: &str) -> Result<Option<Verdict>, String> {
         let rows: Vec<_> = rows.iter().map(|text| row(text)).collect();
-        let client = Subject {
+        let client = AclSubject {
             client_id: "c",
             username: Some("u"),
             peer: "10.1.2.3:1".parse().unwrap(),
@@ -112,7 +112,7 @@ mod tests {
             sources: &[],
             grant: None,
         };
-        Ok(rules(&rows)?.first(&client, operation, topic).map(|(_, rule)| rule.verdict))
+        Ok(rules_from_rows(&rows)?.first_match(&client, operation, topic).map(|(_, rule)| rule.verdict))
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::back_end::ClientProfile;
 
-/// A query for a database. The names of the client travel beside it, never in its text.
+/// An SQL query. The client's names are sent as bound parameters, never in the query text.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Query {
     pub text: String,

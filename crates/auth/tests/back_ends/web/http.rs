@@ -85,7 +85,7 @@ async fn each_status_of_nginx_has_the_meaning_of_4_4() {
         assert_eq!(login(&*back_end).await, Ok(LoginAnswer::Allow(grant)), "{path}");
     }
     let back_end = open(dir.path(), &conf(&url, "503", "200", "200"));
-    let why = login(&*back_end).await.unwrap_err().why().to_owned();
+    let why = login(&*back_end).await.unwrap_err().reason().to_owned();
     assert_eq!(why, format!("http://127.0.0.1:{port}/503 answered 503 Service Unavailable"));
 }
 
@@ -158,7 +158,7 @@ async fn a_service_may_be_away_for_a_while() {
     let server = format!("listen 127.0.0.1:{port}; location / {{ return 200; }}");
     let back_end = open(dir.path(), &conf(&format!("http://localhost:{port}/"), "", "no", ""));
     let expected = || Ok(LoginAnswer::Allow(Grant { is_superuser: true, ..Grant::default() }));
-    assert!(login(&*back_end).await.unwrap_err().why().contains("cannot be reached: Connection refused"));
+    assert!(login(&*back_end).await.unwrap_err().reason().contains("cannot be reached: Connection refused"));
     let running = nginx::start(dir.path(), port, &server);
     assert_eq!(login(&*back_end).await, expected());
     drop(running);
@@ -203,7 +203,7 @@ async fn certificates_are_checked_if_the_settings_say_so() {
             match fault {
                 None => assert_eq!(answer, allowed(), "{certificate} {host} {tls}"),
                 Some(word) => {
-                    let why = answer.unwrap_err().why().to_owned();
+                    let why = answer.unwrap_err().reason().to_owned();
                     assert!(
                         why.contains(word) && why.contains("TLS failed"),
                         "{certificate} {host} {tls}: {why}"
@@ -229,7 +229,7 @@ async fn certificates_are_checked_if_the_settings_say_so() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}/", silent.local_addr().unwrap());
     let lines = format!("auth.http.auth_req.url = {url}\nauth.http.connect_timeout = 200ms\n");
-    let why = login(&*open(path, &lines)).await.unwrap_err().why().to_owned();
+    let why = login(&*open(path, &lines)).await.unwrap_err().reason().to_owned();
     assert_eq!(why, format!("{url} took no connection within 200ms"));
 
     let missing = "auth.http.auth_req.url = https://localhost/\nauth.http.ssl.certfile = no.pem\nauth.http.ssl.keyfile = no.key\n";
@@ -352,7 +352,7 @@ async fn odd_answers_are_refused_and_name_the_cause() {
         ("cut", "gave no valid answer: connection closed before message completed"),
         ("rubbish", "gave no valid answer: invalid HTTP"),
     ] {
-        let why = login(&*back_end(path, "")).await.unwrap_err().why().to_owned();
+        let why = login(&*back_end(path, "")).await.unwrap_err().reason().to_owned();
         assert!(why.starts_with(&format!("{url}{path} {cause}")), "{why}");
     }
     // A connection that the service closes costs a new attempt, not the login.

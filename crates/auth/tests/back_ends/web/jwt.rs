@@ -42,7 +42,7 @@ async fn login(back_end: &dyn BackEnd, token: &str) -> LoginAnswer {
 }
 
 fn at_once(back_end: &dyn BackEnd, token: &str) -> Option<LoginAnswer> {
-    back_end.login_at_once(&client(Some("joe")), Some(token.as_bytes()))
+    back_end.try_login_inline(&client(Some("joe")), Some(token.as_bytes()))
 }
 
 #[test]
@@ -309,7 +309,7 @@ async fn an_unknown_key_causes_a_fetch_every_few_seconds() {
         .login(&client(None), Some(p256.as_bytes()))
         .await
         .unwrap_err()
-        .why()
+        .reason()
         .to_owned();
     assert!(why.contains("/keys cannot be fetched: the answer is 500") && !why.contains("hidden"), "{why}");
     let shipped = open(dir.path(), &format!("{lines}auth.jwt.secret = emqxsecret\n"));
@@ -366,7 +366,7 @@ async fn the_source_of_a_key_set_needs_a_certificate_that_the_system_trusts() {
     let _nginx = nginx::start(dir.path(), port, &server);
     let back_end = open(dir.path(), &format!("auth.jwt.jwks = https://localhost:{port}/\n"));
     let token = made()["tokens"]["ES256"].as_str().unwrap().to_owned();
-    let why = back_end.login(&client(None), Some(token.as_bytes())).await.unwrap_err().why().to_owned();
+    let why = back_end.login(&client(None), Some(token.as_bytes())).await.unwrap_err().reason().to_owned();
     assert!(why.contains("certificate"), "{why}");
 }
 
@@ -478,6 +478,6 @@ async fn a_handshake_may_take_the_whole_time_limit_of_the_key_set() {
     let answer =
         within(10, back_end.login(&client(None), made()["tokens"]["ES256"].as_str().map(str::as_bytes)))
             .await;
-    assert!(answer.unwrap_err().why().contains("no answer in time"));
+    assert!(answer.unwrap_err().reason().contains("no answer in time"));
     assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
 }

@@ -1,74 +1,74 @@
 //! Images of format 1, for old journals and for nodes of that release. They have each message once, however many sessions have it.
 
 use consensus::codec::{self, Raw};
-use consensus::{Contents, Draft, Written};
+use consensus::{BlobContents, JournaledBytes, PendingPiece};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 use serde::{Deserialize, Serialize};
 
-use super::{Loader, PIECE_BYTES, SessionRecord};
-use crate::replicated::item::Item;
-use crate::replicated::request::Checked;
+use super::{ImageLoader, PIECE_BYTES, SessionRecord};
+use crate::replicated::item::QueueItem;
+use crate::replicated::request::CheckedMessageBytes;
 use crate::replicated::sessions::{Counters, Sessions};
-use crate::replicated::walk::Walk;
+use crate::replicated::walk::QueueWalk;
 
-/// Bytes that an item counts as. Items take time even where they take no bytes.
+/// Bytes that each item counts towards the size of a piece. An item takes time to encode even if it adds no bytes.
 const ITEM_BYTES: usize = 4;
 
 #[derive(Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "only one record exists at a time")]
-enum Record<'a> {
+enum Format1Record<'a> {
     Counters {
         attachments: u64,
         subscribed_in: u64,
     },
-    /// By ascending slot.
+    /// One session. Sessions are written in ascending order of slots.
     Session(SessionRecord<'a>),
     /// Messages are numbered from 1.
     Message(#[serde(borrow)] Raw<'a>),
-    /// Of the last session.
-    Items(Run),
+    /// Queue items of the preceding session.
+    Items(ItemRun),
 }
 
-/// Items whose positions and messages follow one another.
+/// A run of queue items with consecutive positions and consecutive message numbers.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct Run {
+struct ItemRun {
     position: u64,
-    /// 0: there is none.
+    /// The number of the first message; 0 if the item has no message.
     message: u64,
     options: u32,
     group: u32,
     count: u32,
 }
 
-impl Run {
-    /// Its n-th item alone.
-    fn nth(self, n: u32) -> Run {
+impl ItemRun {
+    /// Returns a run that has only the n-th item of this run.
+    fn nth(self, n: u32) -> ItemRun {
         let [position, message] = [self.position, self.message].map(|first| first.wrapping_add(n.into()));
-        Run { position, message, count: 1, ..self }
+        ItemRun { position, message, count: 1, ..self }
     }
 }
 
-pub(in crate::replicated) struct Drafts {
-    walk: Walk,
+pub(in crate::replicated) struct Format1Pieces {
+    walk: QueueWalk,
     records: Vec<u8>,
-    /// Numbers of the messages by their addresses.
+    /// The number of each message in the image, by its journal address.
     numbers: HashMap<u64, u64, FixedState>,
 }
 
-impl Drafts {
-    pub fn new(sessions: &Sessions) -> Drafts {
+impl Format1Pieces {
+    pub fn new(sessions: &Sessions) -> Format1Pieces {
         let (Counters { attachments, subscribed_in, .. }, mut records) = (sessions.counters, Vec::new());
-        codec::put(&mut records, &Record::Counters { attachments, subscribed_in });
-        Drafts { walk: Walk::new(sessions), records, numbers: HashMap::default() }
+        codec::put(&mut records, &Format1Record::Counters { attachments, subscribed_in });
+        Format1Pieces { walk: QueueWalk::new(sessions), records, numbers: HashMap::default() }
     }
 }
 
-impl Iterator for Drafts {
-    type Item = Draft;
+impl Iterator for Format1Pieces {
+    type Item = PendingPiece;
 
-    fn next(&mut self) -> Option<Draft> {
+    fn next(&mut self) -> Option<PendingPiece> {
         let (mut records, mut blobs, mut bytes) = (std::mem::take(&mut self.records), Vec::new(), 0);
         while records.len() + bytes < PIECE_BYTES
             && let Some(mut step) = self.walk.step()
@@ -76,11 +76,15 @@ impl Iterator for Drafts {
             if step.is_first {
                 codec::put(
                     &mut records,
-                    &Record::Session(SessionRecord::new(step.owner.slot()?, step.session?, &step.queue)),
+                    &Format1Record::Session(SessionRecord::new(
+                        step.owner.slot()?,
+                        step.session?,
+                        &step.queue,
+                    )),
                 );
             }
-            let mut runs = Vec::<Run>::new();
-            step.take_items(|Item { position, stored, options, group, .. }| {
+            let mut runs = Vec::<ItemRun>::new();
+            step.take_items(|QueueItem { position, stored, options, group, .. }| {
                 let next = self.numbers.len() as u64 + 1;
                 let message = stored.map_or(0, |stored| {
                     *self.numbers.entry(stored.blob.address).or_insert_with(|| {
@@ -89,7 +93,7 @@ impl Iterator for Drafts {
                         next
                     })
                 });
-                let one = Run { position, message, options, group, count: 1 };
+                let one = ItemRun { position, message, options, group, count: 1 };
                 match runs.last_mut() {
                     Some(run) if run.nth(run.count) == one => run.count += 1,
                     _ => runs.push(one),
@@ -97,15 +101,17 @@ impl Iterator for Drafts {
                 bytes += ITEM_BYTES;
                 bytes < PIECE_BYTES
             });
-            runs.into_iter().for_each(|run| codec::put(&mut records, &Record::Items(run)));
+            runs.into_iter().for_each(|run| codec::put(&mut records, &Format1Record::Items(run)));
         }
-        (!records.is_empty())
-            .then(|| Draft { blobs, finish: Box::new(move |contents| piece(&contents, &records)) })
+        (!records.is_empty()).then(|| PendingPiece {
+            blobs,
+            finish: Box::new(move |contents| encode_piece(&contents, &records)),
+        })
     }
 }
 
-fn piece(messages: &Contents, records: &[u8]) -> Vec<u8> {
-    // A lost message keeps its position in the queue as one that has expired.
+fn encode_piece(messages: &BlobContents, records: &[u8]) -> Vec<u8> {
+    // A lost message is written as an expired message, so that it keeps its position in the queue.
     let (properties, qos, created, expiry) = (Properties::NONE, QoS::AtMostOnce, Epoch(0), Some(0));
     let lost = MessageRef {
         topic: "$lost",
@@ -119,26 +125,28 @@ fn piece(messages: &Contents, records: &[u8]) -> Vec<u8> {
     };
     let (lost, mut piece) = (lost.to_message(), Vec::new());
     for bytes in messages {
-        codec::put(&mut piece, &Record::Message(Raw(bytes.as_deref().unwrap_or(lost.as_bytes()))));
+        codec::put(&mut piece, &Format1Record::Message(Raw(bytes.as_deref().unwrap_or(lost.as_bytes()))));
     }
     piece.extend_from_slice(records);
     piece
 }
 
-impl Loader {
-    /// `None`: the piece is malformed.
-    pub(in crate::replicated) fn load_format_1(&mut self, piece: Written<'_>) -> Option<()> {
+impl ImageLoader {
+    /// Loads one piece of an image of format 1. Returns `None` if the piece is malformed.
+    pub(in crate::replicated) fn load_format_1(&mut self, piece: JournaledBytes<'_>) -> Option<()> {
         let mut rest = piece.bytes;
         while !rest.is_empty() {
             match codec::take(&mut rest)? {
-                Record::Counters { attachments, subscribed_in } => {
+                Format1Record::Counters { attachments, subscribed_in } => {
                     self.sessions.counters = Counters { attachments, subscribed_in, ..Counters::default() };
                 }
-                Record::Session(record) => self.add_session(record)?,
-                Record::Message(Raw(bytes)) => self.messages.push(Some(Checked(bytes).stored(piece)?)),
-                Record::Items(run) => {
-                    let item = |Run { position, message, options, group, .. }| {
-                        Some(Item {
+                Format1Record::Session(record) => self.add_session(record)?,
+                Format1Record::Message(Raw(bytes)) => {
+                    self.messages.push(Some(CheckedMessageBytes(bytes).to_journal_message(piece)?))
+                }
+                Format1Record::Items(run) => {
+                    let item = |ItemRun { position, message, options, group, .. }| {
+                        Some(QueueItem {
                             position,
                             stored: *self.messages.get(message as usize)?,
                             options,

@@ -2,37 +2,41 @@
 
 use std::collections::BTreeSet;
 
-use consensus::{NodeKey, Written};
+use consensus::{JournaledBytes, NodeKey};
 
 use super::Sessions;
-use crate::replicated::item::Item;
-use crate::replicated::lazy::Lazy;
-use crate::replicated::queue::Flow;
-use crate::replicated::request::{Adopted, Subscription, Terms};
-use crate::replicated::session::Parting;
-use crate::replicated::unreleased::Unreleased;
+use crate::replicated::item::QueueItem;
+use crate::replicated::lazy::LazyList;
+use crate::replicated::queue::FlowControl;
+use crate::replicated::request::{AdoptedSession, SessionTerms, Subscription};
+use crate::replicated::session::DetachReason;
+use crate::replicated::unreleased::AwaitingRel;
 
 impl Sessions {
-    /// Returns the slot of the session. One that the client has in the Raft log already keeps its subscriptions.
-    pub(in crate::replicated) fn prepare(
+    /// Prepares the move of a session into the Raft log, and returns its slot. An existing replicated session keeps its
+    /// subscriptions.
+    pub(in crate::replicated) fn prepare_adoption(
         &mut self,
         node: NodeKey,
-        terms: Terms<'_>,
+        terms: SessionTerms<'_>,
         subscriptions: Vec<Subscription>,
     ) -> u32 {
-        let slot =
-            self.table.find(terms.id).unwrap_or_else(|| self.begin_session(node, terms, Parting::Prepared));
+        let slot = self
+            .table
+            .find(terms.id)
+            .unwrap_or_else(|| self.begin_session(node, terms, DetachReason::Prepared));
         if self.table[slot].is_prepared() {
             subscriptions.into_iter().for_each(|subscription| self.subscribe(slot, subscription));
         }
         slot
     }
 
-    /// Since the session was prepared, it has got messages both in memory and here. The former go first.
-    pub(super) fn adopt(&mut self, node: NodeKey, adopted: Adopted<'_>, proposal: Written<'_>) {
-        let (items, Adopted { terms, subscriptions, will, awaiting_rel, .. }) =
-            (items(&adopted, proposal), adopted);
-        let slot = self.prepare(node, terms, subscriptions);
+    /// Completes the move of a session into the Raft log. Messages that it got in memory go before those queued here since
+    /// it was prepared.
+    pub(super) fn adopt(&mut self, node: NodeKey, adopted: AdoptedSession<'_>, proposal: JournaledBytes<'_>) {
+        let (items, AdoptedSession { terms, subscriptions, will, awaiting_rel, .. }) =
+            (adopted_items(&adopted, proposal), adopted);
+        let slot = self.prepare_adoption(node, terms, subscriptions);
         let is_prepared = self.table[slot].is_prepared();
         self.change_queue(slot, |editor| {
             let (logged, queue) = (std::mem::take(&mut editor.queue.backlog), &mut *editor.queue);
@@ -40,7 +44,7 @@ impl Sessions {
                 if is_prepared && id > 0 {
                     queue.push_sent(id, item);
                 } else if item.stored.is_some() {
-                    queue.push(item, Flow::Stopped);
+                    queue.push(item, FlowControl::Stopped);
                 }
             }
             let known: BTreeSet<u64> =
@@ -49,13 +53,14 @@ impl Sessions {
                 .iter(0)
                 .filter(|item| item.stored.is_some_and(|stored| !known.contains(&stored.blob.sum)))
             {
-                queue.push(item, Flow::Stopped);
+                queue.push(item, FlowControl::Stopped);
             }
         });
         if is_prepared {
-            self.detach(slot, Parting::Disconnected, u64::MAX, |session| {
+            self.detach(slot, DetachReason::Disconnected, u64::MAX, |session| {
                 session.will = will.map(Box::new);
-                session.awaiting_rel = Lazy::new(Unreleased { ids: awaiting_rel, fingerprints: Vec::new() });
+                session.awaiting_rel =
+                    LazyList::new(AwaitingRel { ids: awaiting_rel, fingerprints: Vec::new() });
             });
         } else {
             self.return_to_groups(slot, None);
@@ -63,9 +68,20 @@ impl Sessions {
     }
 }
 
-pub(super) fn items(adopted: &Adopted<'_>, proposal: Written<'_>) -> Vec<(u16, Item)> {
+pub(super) fn adopted_items(
+    adopted: &AdoptedSession<'_>,
+    proposal: JournaledBytes<'_>,
+) -> Vec<(u16, QueueItem)> {
     let stored = adopted.messages.iter().map(|&(id, body, options, group)| {
-        (id, Item { stored: body.and_then(|body| body.stored(proposal)), options, group, ..Item::default() })
+        (
+            id,
+            QueueItem {
+                stored: body.and_then(|body| body.to_journal_message(proposal)),
+                options,
+                group,
+                ..QueueItem::default()
+            },
+        )
     });
     stored.collect()
 }

@@ -1,4 +1,4 @@
-//! The records of buffers, and the requests of the nodes that send them (ADR 0043).
+//! The records of sink buffers, and the requests of the nodes that send the records to the sinks (ADR 0043).
 
 use std::iter::{from_fn, once};
 
@@ -7,30 +7,30 @@ use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
-use crate::replicated::item::{Arrival, Item};
-use crate::replicated::queue::Flow;
-use crate::replicated::request::{BufferRequest, Checked};
-use crate::replicated::run::Requests;
+use crate::replicated::item::{ArrivingMessage, QueueItem};
+use crate::replicated::queue::FlowControl;
+use crate::replicated::request::{BufferRequest, CheckedMessageBytes};
+use crate::replicated::run::RequestReader;
 use crate::replicated::session::Session;
 
-/// Records that are queued together, at most.
+/// Maximum number of records that are queued in one step.
 const RUN_MAX: usize = 256;
-/// The facts of no client begin so, as their second byte is a Boolean. That keeps the session out of all lists.
+/// Prefix of an encoded lease. It is invalid as connection facts, whose second byte is a Boolean, so lists omit the session.
 const LEASE_TAG: &[u8] = &[0xff, 0xff];
 
-/// The right to send the records of a buffer. It takes the place of the facts of its session.
+/// The right to send the records of a buffer to its sink. It is stored in the `facts` field of the buffer's session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::replicated) struct Lease {
     pub owner: Option<NodeKey>,
-    /// The entries in which the owner has taken it, and has last renewed it.
+    /// The indexes of the Raft log entries in which the owner took the lease, and in which it last renewed the lease.
     pub since: u64,
     pub renewed: u64,
-    /// The owner does not reach the sink.
+    /// True if the owner cannot reach the sink.
     pub is_failing: bool,
 }
 
 impl Lease {
-    pub fn of(session: &Session) -> Lease {
+    pub fn from_session(session: &Session) -> Lease {
         session
             .facts
             .strip_prefix(LEASE_TAG)
@@ -44,32 +44,32 @@ impl Sessions {
         self.table.find(id).filter(|slot| self.table[*slot].is_buffer())
     }
 
-    /// Queues a record, and the run of records for the same buffer that follows it.
+    /// Queues a record, together with the records for the same buffer that directly follow it.
     pub(super) fn append_records<'a>(
         &mut self,
         slot: u32,
-        Checked(first): Checked<'a>,
+        CheckedMessageBytes(first): CheckedMessageBytes<'a>,
         options: u32,
-        others: &mut Requests<'a>,
+        others: &mut RequestReader<'a>,
     ) {
         let Ok(encoded) = EncodedMessage::check(first) else { return };
         let (proposal, head) = (others.whole, &first[..first.len() - encoded.message().payload.len()]);
         let read = |next: &'a [u8]| next.starts_with(head).then_some(next);
-        let run = from_fn(|| others.take_message_like(first, read)).take(RUN_MAX - 1);
+        let run = from_fn(|| others.next_message_in_run(first, read)).take(RUN_MAX - 1);
         let mut count = 0;
         self.change_queue(slot, |editor| {
             for bytes in once(first).chain(run) {
-                let arrival = Arrival::new(proposal.address_of(bytes), bytes, &encoded);
-                editor.publish(&arrival, Item { options, ..Item::default() });
+                let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
+                editor.publish(&arrival, QueueItem { options, ..QueueItem::default() });
                 count += 1;
             }
         });
-        self.spend(count - 1);
+        self.spend_budget(count - 1);
     }
 
-    pub(super) fn change_buffer(&mut self, from: NodeKey, id: &str, request: BufferRequest<'_>) {
+    pub(super) fn apply_buffer_request(&mut self, from: NodeKey, id: &str, request: BufferRequest<'_>) {
         let Some(slot) = self.find_buffer(id) else { return };
-        let (lease, index) = (Lease::of(&self.table[slot]), self.at.index);
+        let (lease, index) = (Lease::from_session(&self.table[slot]), self.at.index);
         let is_owner = lease.owner == Some(from);
         match request {
             BufferRequest::Claim { renewed, is_failing } if is_owner || renewed == lease.renewed => {
@@ -81,7 +81,7 @@ impl Sessions {
             }
             BufferRequest::Claim { .. } | BufferRequest::Release => {}
             BufferRequest::Take(marks) => {
-                self.change_queue(slot, |editor| editor.queue.remove_marked(&marks))
+                self.change_queue(slot, |editor| editor.queue.remove_records(&marks))
             }
             BufferRequest::Move { before, to } => match to.map(|id| self.find_buffer(id)) {
                 Some(None) => {}
@@ -94,7 +94,7 @@ impl Sessions {
     fn set_lease(&mut self, slot: u32, lease: Lease) {
         let mut facts = LEASE_TAG.to_vec();
         codec::put(&mut facts, &lease);
-        self.update(slot, |session| session.facts = facts.into());
+        self.update_session(slot, |session| session.facts = facts.into());
     }
 
     fn move_records(&mut self, from: u32, before: u64, to: Option<u32>) {
@@ -102,7 +102,7 @@ impl Sessions {
         self.work.effort += 16 * moved.len;
         if let Some(to) = to {
             self.change_queue(to, |editor| {
-                moved.iter(0).for_each(|item| _ = editor.queue.push(item, Flow::Stopped))
+                moved.iter(0).for_each(|item| _ = editor.queue.push(item, FlowControl::Stopped))
             });
         }
     }

@@ -1,20 +1,21 @@
-//! Copies of delayed messages (ADR 0036). The Raft log publishes none: it only decides which node owns each.
+//! Backup copies of delayed messages (ADR 0036). The Raft log never publishes them: it only decides which node owns each
+//! message.
 
 use std::collections::BTreeMap;
 
-use consensus::{Blob, NodeKey, Size, Written};
+use consensus::{Blob, JournaledBytes, NodeKey, StateSize};
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
-use crate::delayed::{Key, due};
-use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::{Checked, DelayedRequest};
+use crate::delayed::{Key, due_time};
+use crate::replicated::paged::{PagedKey, PagedMap};
+use crate::replicated::request::{CheckedMessageBytes, DelayedRequest};
 
-/// Bytes of a copy without its message, in an image and in memory, roughly.
+/// Approximate bytes of a copy without its message, in a snapshot and in memory.
 const IMAGE_BYTES: u64 = 44;
 const MEMORY_BYTES: u64 = 110;
 
-/// A part of an image.
+/// A snapshot record about delayed messages.
 #[derive(Serialize, Deserialize)]
 pub(in crate::replicated) enum DelayedRecord {
     Copy { id: (NodeKey, Key), address: u64, len: u32, sum: u64 },
@@ -22,19 +23,19 @@ pub(in crate::replicated) enum DelayedRecord {
     Lost(NodeKey, u64),
 }
 
-/// By owner and key.
-pub(in crate::replicated) type Owned<V> = Paged<(NodeKey, u64), (NodeKey, Key), V>;
+/// A map whose keys are the owning node and the key of a delayed message.
+pub(in crate::replicated) type MapByOwner<V> = PagedMap<(NodeKey, u64), (NodeKey, Key), V>;
 
 impl PagedKey for (NodeKey, Key) {
     type Page = (NodeKey, u64);
 
-    /// About a minute.
+    /// A page holds the messages of one node that are due within about one minute.
     fn page(&self) -> (NodeKey, u64) {
-        (self.0, due(self.1).0 >> 16)
+        (self.0, due_time(self.1).0 >> 16)
     }
 }
 
-impl<V: Clone> Owned<V> {
+impl<V: Clone> MapByOwner<V> {
     /// The keys of a node from `first` on.
     pub fn keys(&self, node: NodeKey, first: Key) -> impl Iterator<Item = Key> {
         self.iter_from((node, first)).map_while(move |((owner, key), _)| (*owner == node).then_some(*key))
@@ -43,19 +44,20 @@ impl<V: Clone> Owned<V> {
 
 #[derive(Default)]
 pub(in crate::replicated) struct DelayedCopies {
-    pub copies: Owned<Blob>,
-    /// Messages that another node has inherited, until their former owner has removed them.
-    pub tombstones: Owned<()>,
-    /// Owners that have proposed nothing since they were lost, with that time in milliseconds since 1970.
+    pub copies: MapByOwner<Blob>,
+    /// Messages that another node has taken over. The tombstone stays until the former owner has removed its message.
+    pub tombstones: MapByOwner<()>,
+    /// Nodes that have proposed nothing since they were lost, with the time of the loss in milliseconds since 1970.
     pub lost: BTreeMap<NodeKey, u64>,
     count: u64,
     bytes: u64,
-    /// This node has been asked for its messages. It is no part of the replicated state.
+    /// True once this node has been asked to send its delayed messages again. This field is not part of the replicated
+    /// state.
     pub is_renewed: bool,
 }
 
 impl DelayedCopies {
-    /// True if there is a copy or a tombstone.
+    /// True if there is a copy or a tombstone for this delayed message.
     pub fn knows(&self, id: (NodeKey, Key)) -> bool {
         self.copies.get(&id).is_some() || self.tombstones.get(&id).is_some()
     }
@@ -73,15 +75,15 @@ impl DelayedCopies {
         Some(blob)
     }
 
-    pub fn lose(&mut self, node: NodeKey, unix: u64) {
+    pub fn mark_node_lost(&mut self, node: NodeKey, unix: u64) {
         if self.copies.keys(node, 0).chain(self.tombstones.keys(node, 0)).next().is_some() {
             self.lost.entry(node).or_insert(unix);
         }
     }
 
-    /// Adds the copies to the size of the other state.
-    pub fn add_to(&self, Size { image, blobs, backlog, memory }: Size) -> Size {
-        Size {
+    /// Adds the size of the copies to the size of the remaining state.
+    pub fn add_to_size(&self, StateSize { image, blobs, backlog, memory }: StateSize) -> StateSize {
+        StateSize {
             image: image + self.count * IMAGE_BYTES,
             blobs: blobs + self.bytes,
             backlog: backlog + self.count * MEMORY_BYTES,
@@ -89,11 +91,11 @@ impl DelayedCopies {
         }
     }
 
-    pub fn records(&self) -> impl Iterator<Item = DelayedRecord> + use<> {
+    pub fn image_records(&self) -> impl Iterator<Item = DelayedRecord> + use<> {
         let copy = |(id, Blob { address, len, sum })| DelayedRecord::Copy { id, address, len, sum };
-        let tombstones = self.tombstones.frozen().map(|(id, ())| DelayedRecord::Tombstone(id));
+        let tombstones = self.tombstones.snapshot_iter().map(|(id, ())| DelayedRecord::Tombstone(id));
         let lost = self.lost.clone().into_iter().map(|(node, unix)| DelayedRecord::Lost(node, unix));
-        self.copies.frozen().map(copy).chain(tombstones).chain(lost)
+        self.copies.snapshot_iter().map(copy).chain(tombstones).chain(lost)
     }
 
     pub fn load(&mut self, record: DelayedRecord) {
@@ -106,15 +108,15 @@ impl DelayedCopies {
 }
 
 impl Sessions {
-    pub(super) fn change_delayed(
+    pub(super) fn apply_delayed_request(
         &mut self,
         from: NodeKey,
         request: DelayedRequest<'_>,
-        proposal: Written<'_>,
+        proposal: JournaledBytes<'_>,
     ) {
         let all = &mut self.delayed;
         match request {
-            DelayedRequest::Keep(key, Checked(bytes)) => {
+            DelayedRequest::Keep(key, CheckedMessageBytes(bytes)) => {
                 all.insert((from, key), Blob::new(proposal.address_of(bytes), bytes))
             }
             DelayedRequest::Remove(key) => {

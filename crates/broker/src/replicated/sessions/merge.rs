@@ -1,73 +1,80 @@
-//! A session of another history becomes one with the session of this history (ADR 0034, 0064). [`Sessions::merge`] has the rule for each
-//! field. A session is imported at least twice, and its client may connect in between, so each rule can be repeated.
+//! Merges a session from another Raft history into the session of this history (ADR 0034, 0064). [`Sessions::merge`] has the
+//! rule for each field. A session is imported at least twice, and its client may connect in between, so each rule is
+//! idempotent.
 
-use consensus::{NodeKey, Position, Written};
+use consensus::{EntryInfo, JournaledBytes, NodeKey};
 
 use super::Sessions;
-use super::adoption::items;
-use crate::frame::{HOPS_MAX, Reach};
-use crate::groups::Pick;
-use crate::replicated::item::{Item, Stored};
-use crate::replicated::lazy::Lazy;
-use crate::replicated::queue::{Flow, packet_id, position_of};
-use crate::replicated::request::{Adopted, Past, Recipient, Subscription, Terms, Will};
-use crate::replicated::session::{Parting, Presence, Session};
-use crate::replicated::unreleased::Unreleased;
-use crate::{Cause, Options};
+use super::adoption::adopted_items;
+use crate::frame::{FrameRecipients, HOPS_MAX};
+use crate::groups::MemberSelector;
+use crate::replicated::item::{JournalMessage, QueueItem};
+use crate::replicated::lazy::LazyList;
+use crate::replicated::queue::{FlowControl, packet_id, position_of};
+use crate::replicated::request::{
+    AdoptedSession, ImportedSessionState, Recipient, SessionTerms, Subscription, Will,
+};
+use crate::replicated::session::{DetachReason, Presence, Session};
+use crate::replicated::unreleased::AwaitingRel;
+use crate::{ConnectionEndCause, Options};
 
 /// The requests that import one session.
-pub(super) struct Imported<'a> {
+pub(super) struct SessionImport<'a> {
     pub from: NodeKey,
-    pub adopted: Adopted<'a>,
+    pub adopted: AdoptedSession<'a>,
     pub subscribes: bool,
-    /// `None` with rules 2.
-    pub past: Option<Past>,
+    /// Further state of the imported session; `None` with version 2 of the rules.
+    pub past: Option<ImportedSessionState>,
 }
 
-/// The histories in which the client has had a connection since the fork.
+/// Says in which Raft histories the client has had a connection since the fork. "There" is the imported history.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Seen {
+enum ClientActivity {
     NotThere,
     OnlyThere,
     InBoth,
 }
 
 impl Sessions {
-    pub(super) fn merge(&mut self, imported: Imported<'_>, proposal: Written<'_>) {
-        let (terms, held_ids) = (imported.adopted.terms, items(&imported.adopted, proposal));
+    pub(super) fn merge(&mut self, imported: SessionImport<'_>, proposal: JournaledBytes<'_>) {
+        let (terms, held_ids) = (imported.adopted.terms, adopted_items(&imported.adopted, proposal));
         let (known, has_past) = (self.table.find(terms.id), imported.past.is_some());
-        let seen = imported.seen(known.map(|slot| &self.table[slot]));
+        let seen = imported.client_activity(known.map(|slot| &self.table[slot]));
         let Session {
-            // Both have the same.
+            // The client id is the same in both sessions.
             id: _,
-            // These four are those of the session that ends later.
+            // These four fields come from the session that expires later.
             rules: _,
             facts: _,
             node,
             presence,
-            // The time stays. A new session gets the time of the import, by which `import.rs` knows that it lacks all messages.
+            // The creation time stays. A new session gets the time of the import, which tells `import.rs` that it lacks all
+            // messages.
             created_at: _,
-            // The value stays, as it numbers an entry of this history.
+            // The value stays, as it is the index of an entry in this Raft history.
             attached_in: _,
-            // The filters of both. A filter gets the options that the client has set last, or else those with the higher QoS.
+            // The filters of both sessions. A filter gets the options that the client has set last, or else the options with
+            // the higher QoS.
             subscriptions,
             // The will of a connection of the other history, unless the client is connected here.
             will,
-            // All become doubtful. They are those of the other history if only that has seen the client.
+            // All ids that await PUBREL become uncertain. They come from the other history if the client has connected only
+            // there.
             awaiting_rel,
-            // The higher count, as both have the drops before the fork.
+            // The higher of the two counts, as both include the drops before the fork.
             dropped,
-            // The messages of this history, and behind them those that it lacks. They follow in requests of their own.
+            // The messages of this history, followed by the messages that it lacks. These arrive later, in separate
+            // requests.
             queue: _,
         } = imported.into_session(self.at);
         self.work.has_new_rules |= has_past;
-        if let Some(slot) = known.filter(|_| seen != Seen::NotThere) {
+        if let Some(slot) = known.filter(|_| seen != ClientActivity::NotThere) {
             if has_past {
-                self.prolong(slot, node, terms, presence);
+                self.extend_expiry_from_import(slot, node, terms, presence);
             }
             self.add_subscriptions(slot, &subscriptions, has_past.then_some(seen));
         }
-        let slot = self.prepare(node, terms, subscriptions.into());
+        let slot = self.prepare_adoption(node, terms, subscriptions.into());
         self.release_held_ids(slot, &held_ids);
         if has_past {
             self.merge_packet_ids(slot, awaiting_rel, seen);
@@ -76,34 +83,41 @@ impl Sessions {
         let has_will = will.is_some();
         if known.is_none() || (has_will && !self.table[slot].is_attached() && !self.table[slot].is_prepared())
         {
-            self.begin_absence(slot, will);
+            self.detach_merged_session(slot, will);
         }
         if known.is_none() && !has_will && has_past && !self.table[slot].is_buffer() {
-            self.update(slot, |session| session.presence = presence);
+            self.update_session(slot, |session| session.presence = presence);
         }
     }
 
-    /// The delay of the will and the expiry begin now, as the client has to find a node again.
-    fn begin_absence(&mut self, slot: u32, will: Option<Box<Will>>) {
-        self.detach(slot, Parting::NodeLost, u64::MAX, |session| session.will = will);
+    /// Detaches a merged session. The will delay and the expiry begin now, as the client has to find a node again.
+    fn detach_merged_session(&mut self, slot: u32, will: Option<Box<Will>>) {
+        self.detach(slot, DetachReason::NodeLost, u64::MAX, |session| session.will = will);
     }
 
-    /// Ends a connection that has to learn of the merge. Its client has done nothing that calls for its will.
-    fn make_reconnect(&mut self, slot: u32) {
+    /// Ends a connection so that it reconnects to the merged session. The will is dropped, as the client did nothing to
+    /// trigger it.
+    fn force_reconnect(&mut self, slot: u32) {
         if self.table[slot].is_attached() {
-            self.update(slot, |session| session.will = None);
-            self.displace(slot, Cause::NoQuorum, Parting::Disconnected);
+            self.update_session(slot, |session| session.will = None);
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::Disconnected);
         }
     }
 
-    /// Takes the terms and the presence of the other session, if it ends later. A connection here may be one that its client has left
-    /// long ago, and its end would begin a shorter expiry.
-    fn prolong(&mut self, slot: u32, node: NodeKey, terms: Terms<'_>, mut presence: Presence) {
+    /// Takes the settings and the presence of the imported session if it expires later. The client may have left a
+    /// connection in this history long ago, and the end of that connection would start a shorter expiry.
+    fn extend_expiry_from_import(
+        &mut self,
+        slot: u32,
+        node: NodeKey,
+        terms: SessionTerms<'_>,
+        mut presence: Presence,
+    ) {
         let (own, unix) = (&self.table[slot], self.at.unix);
         if let Presence::Detached { how, .. } = &mut presence
             && own.is_prepared()
         {
-            *how = Parting::Prepared;
+            *how = DetachReason::Prepared;
         }
         let ends_later = match own.is_attached() {
             true => terms.rules.expiry > own.rules.expiry,
@@ -112,10 +126,11 @@ impl Sessions {
         if !ends_later || own.is_buffer() {
             return;
         }
-        let limits = self.update(slot, |session| {
-            // A packed queue has to get the limits by which it was counted.
+        let limits = self.update_session(slot, |session| {
+            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
             session.queue_mut();
-            session.facts = session.widened(terms.facts.0, unix).unwrap_or_else(|| terms.facts.0.into());
+            session.facts =
+                session.facts_with_wider_window(terms.facts.0, unix).unwrap_or_else(|| terms.facts.0.into());
             session.rules = terms.rules;
             if !session.is_attached() {
                 (session.node, session.presence) = (node, presence);
@@ -123,94 +138,101 @@ impl Sessions {
             session.limits()
         });
         self.change_queue(slot, |editor| editor.queue.limits = limits);
-        self.make_reconnect(slot);
+        self.force_reconnect(slot);
     }
 
-    /// With rules 2 there is no `seen`, and a filter keeps its options.
-    fn add_subscriptions(&mut self, slot: u32, others: &[Subscription], seen: Option<Seen>) {
+    /// Adds the imported subscriptions. With version 2 of the rules `seen` is `None`, and an existing filter keeps its
+    /// options.
+    fn add_subscriptions(&mut self, slot: u32, others: &[Subscription], seen: Option<ClientActivity>) {
         let (session, qos) = (&self.table[slot], |of: &Subscription| Options::unpack(of.options).qos);
         let is_taken = |other: &&Subscription| {
             let found = session.subscriptions.binary_search_by(|own| own.filter.cmp(&other.filter));
             match (found.map(|at| &session.subscriptions[at]), seen) {
                 (Err(_), _) => true,
-                (Ok(own), Some(Seen::OnlyThere)) => own.options != other.options,
+                (Ok(own), Some(ClientActivity::OnlyThere)) => own.options != other.options,
                 (Ok(own), Some(_)) => qos(own) < qos(other),
                 (Ok(_), None) => false,
             }
         };
         let new: Vec<Subscription> = others.iter().filter(is_taken).cloned().collect();
         if !new.is_empty() && session.rules.expiry > 0 {
-            self.make_reconnect(slot);
+            self.force_reconnect(slot);
             new.into_iter().for_each(|subscription| self.subscribe(slot, subscription));
         }
     }
 
-    fn merge_packet_ids(&mut self, slot: u32, other: Lazy<Unreleased>, seen: Seen) {
+    fn merge_packet_ids(&mut self, slot: u32, other: LazyList<AwaitingRel>, seen: ClientActivity) {
         let session = &mut self.table[slot];
         match seen {
-            Seen::OnlyThere => session.awaiting_rel = other,
-            Seen::InBoth if !session.is_attached() => session.doubt_packet_ids(),
-            Seen::InBoth | Seen::NotThere => {}
+            ClientActivity::OnlyThere => session.awaiting_rel = other,
+            ClientActivity::InBoth if !session.is_attached() => session.forget_awaiting_rel_ids(),
+            ClientActivity::InBoth | ClientActivity::NotThere => {}
         }
     }
 
-    /// An item without a message makes the client release its packet identifier.
-    fn release_held_ids(&mut self, slot: u32, items: &[(u16, Item)]) {
+    /// Queues the imported items. An item without a message causes a PUBREL, so that the client releases its packet
+    /// identifier.
+    fn release_held_ids(&mut self, slot: u32, items: &[(u16, QueueItem)]) {
         self.change_queue(slot, |editor| {
             let (own_id, queue) = (packet_id(editor.queue.next), &mut *editor.queue);
             for (id, item) in items.iter().filter(|(_, item)| item.stored.is_none()) {
                 queue.next = position_of(*id, queue.next);
-                queue.push(*item, Flow::Stopped);
+                queue.push(*item, FlowControl::Stopped);
             }
-            // The client may hold further identifiers of the other history, so messages go on with those of this one.
+            // The client may hold further packet identifiers of the other history, so new messages continue with the
+            // identifiers of this history.
             queue.next = position_of(own_id, queue.next);
             for (_, item) in items.iter().filter(|(_, item)| item.stored.is_some()) {
-                queue.push(*item, Flow::Stopped);
+                queue.push(*item, FlowControl::Stopped);
             }
         });
     }
 
-    pub(super) fn queue_imported(&mut self, stored: Stored, recipient: &Recipient<'_>) {
+    pub(super) fn queue_imported(&mut self, stored: JournalMessage, recipient: &Recipient<'_>) {
         match *recipient {
             Recipient::Session { id, options, group } => {
-                let like = Item { options, group, ..Item::default() };
+                let like = QueueItem { options, group, ..QueueItem::default() };
                 if let Some(slot) = self.table.find(id) {
                     self.change_queue(slot, |editor| editor.push(&stored.into(), like));
                 }
             }
             Recipient::Group { key, affinity } => {
-                let pick = affinity.checked_sub(1).map_or(Pick::Index(0), |token| Pick::Sticky(token.into()));
-                self.queue_shared(key, pick, Reach::Picks(HOPS_MAX), &stored.into());
+                let pick = affinity
+                    .checked_sub(1)
+                    .map_or(MemberSelector::Index(0), |token| MemberSelector::Sticky(token.into()));
+                self.queue_shared(key, pick, FrameRecipients::Picks(HOPS_MAX), &stored.into());
             }
         }
     }
 }
 
-impl Imported<'_> {
-    fn seen(&self, own: Option<&Session>) -> Seen {
-        let is_only_there = |past: &Past| own.is_none_or(|own| !own.has_been_attached_since(past.fork));
+impl SessionImport<'_> {
+    fn client_activity(&self, own: Option<&Session>) -> ClientActivity {
+        let is_only_there =
+            |past: &ImportedSessionState| own.is_none_or(|own| !own.has_been_attached_since(past.fork));
         // A restart of the other node has ended the connections that it had since before the fork.
-        let has_lost_connection = |past: &Past| past.used_on == Some(self.from);
+        let has_lost_connection = |past: &ImportedSessionState| past.used_on == Some(self.from);
         if !self.subscribes && !self.past.as_ref().is_some_and(has_lost_connection) {
-            Seen::NotThere
+            ClientActivity::NotThere
         } else if self.past.as_ref().is_some_and(is_only_there) {
-            Seen::OnlyThere
+            ClientActivity::OnlyThere
         } else {
-            Seen::InBoth
+            ClientActivity::InBoth
         }
     }
 
-    /// The other session by the clock of this history, without its queue.
-    fn into_session(self, at: Position) -> Session {
-        let Imported { from, adopted: Adopted { terms, subscriptions, will, .. }, past, .. } = self;
-        let mut session = Session::new(from, terms, Parting::NodeLost, at);
+    /// Builds the imported session without its queue, with its times converted to the clock of this history.
+    fn into_session(self, at: EntryInfo) -> Session {
+        let SessionImport { from, adopted: AdoptedSession { terms, subscriptions, will, .. }, past, .. } =
+            self;
+        let mut session = Session::new(from, terms, DetachReason::NodeLost, at);
         (session.subscriptions, session.will) = (subscriptions.into(), will.map(Box::new));
-        if let Some(Past { is_disconnected, absent_ms, fingerprints, dropped, .. }) = past {
-            let how = if is_disconnected { Parting::Disconnected } else { Parting::NodeLost };
+        if let Some(ImportedSessionState { is_disconnected, absent_ms, fingerprints, dropped, .. }) = past {
+            let how = if is_disconnected { DetachReason::Disconnected } else { DetachReason::NodeLost };
             let [time, unix] = [at.time, at.unix].map(|now| now.saturating_sub(absent_ms));
-            session.presence = Presence::detached(how, Position { time, unix, ..at });
+            session.presence = Presence::detached(how, EntryInfo { time, unix, ..at });
             (session.awaiting_rel, session.dropped) =
-                (Lazy::new(Unreleased { ids: Vec::new(), fingerprints }), dropped);
+                (LazyList::new(AwaitingRel { ids: Vec::new(), fingerprints }), dropped);
         }
         session
     }

@@ -1,44 +1,44 @@
-//! Messages in transit into the queues.
+//! Adds published messages and wills to the queues of their subscribers.
 
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{Machine, NodeKey, Written};
+use consensus::{JournaledBytes, Machine, NodeKey};
 use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::{DueWill, FanOut, Sessions};
-use crate::frame::{self, Reach};
-use crate::groups::{Pick, shared_key};
-use crate::replicated::item::{Arrival, Item, PRESUMED_WILL, Stored, WILL};
+use crate::frame::{self, FrameRecipients};
+use crate::groups::{MemberSelector, shared_key};
+use crate::replicated::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
 use crate::replicated::notice::{LoggedWill, Notice};
 use crate::replicated::queue::Queue;
-use crate::replicated::request::{Checked, Publisher};
-use crate::replicated::run::Requests;
-use crate::replicated::session::{Parting, Presence, Session};
-use crate::routes::shared;
+use crate::replicated::request::{CheckedMessageBytes, Publisher};
+use crate::replicated::run::RequestReader;
+use crate::replicated::session::{DetachReason, Presence, Session};
+use crate::routes::split_shared_filter;
 use crate::subscription::Target;
-use crate::will::{End, client_hash};
+use crate::will::{ConnectionEnd, client_hash};
 use crate::{Options, OwnedProfile, linked};
 
-/// Messages of a run that are queued together, at most.
+/// Maximum number of consecutive similar messages that are queued together.
 const RUN_MAX: usize = 64;
-/// The queues of a fan-out share their blocks from this number on.
+/// Minimum number of target queues at which a fan-out deduplicates their blocks.
 const SHARING_TARGETS_MIN: usize = 64;
-/// With rules 3, a will for more subscriptions is published behind its request, in slices.
+/// With rules version 3, a will that matches more subscriptions than this is published after its request, in slices.
 const WILL_TARGETS_MAX: usize = 1_024;
 
-/// Messages that differ only in their payloads, with the parts of one.
+/// Messages that differ only in their payloads, with the decoded fields of one of them.
 #[derive(Clone, Copy)]
-struct Publication<'a> {
-    messages: &'a [Arrival<'a>],
+struct MessageRun<'a> {
+    messages: &'a [ArrivingMessage<'a>],
     view: &'a MessageRef<'a>,
-    /// The last entry that the publisher's node had seen.
+    /// The index of the last Raft log entry that the publisher's node had seen.
     seen: u64,
-    /// See [`frame::Head::is_ordered`].
+    /// See [`frame::FrameHeader::is_ordered`].
     is_ordered: bool,
-    /// Of its items.
+    /// The `affinity` value for the queue items of these messages.
     affinity: u32,
 }
 
@@ -49,11 +49,12 @@ impl Sessions {
         seen: u64,
         by: Publisher,
         bytes: &'a [u8],
-        others: &mut Requests<'a>,
+        others: &mut RequestReader<'a>,
     ) {
         if let Publisher::Once(_, handle, id) = by {
-            // The newer connection knows nothing of this message, and takes it when the client repeats it.
-            let Some(slot) = self.held(from, handle) else { return };
+            // Skip the message if a newer connection has the session. That connection accepts the message when the client
+            // sends it again.
+            let Some(slot) = self.attached_slot(from, handle) else { return };
             self.table[slot].awaiting_rel.insert(id);
         }
         let Some(frame) = frame::parse(bytes) else { return };
@@ -62,7 +63,7 @@ impl Sessions {
         let read =
             |next: &'a [u8]| next.starts_with(head).then(|| &next[bytes.len() - frame.message.len()..]);
         // A shared group gets one message at a time.
-        let run = from_fn(|| others.take_frame_like(bytes, read)).take(if frame.has_picks() {
+        let run = from_fn(|| others.next_frame_in_run(bytes, read)).take(if frame.has_picks() {
             0
         } else {
             RUN_MAX - 1
@@ -71,15 +72,17 @@ impl Sessions {
         messages.extend(
             once(frame.message)
                 .chain(run)
-                .map(|bytes| Arrival::new(proposal.address_of(bytes), bytes, &encoded)),
+                .map(|bytes| ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded)),
         );
-        if matches!(frame.head.reach, Reach::Everyone) {
+        if matches!(frame.head.reach, FrameRecipients::Everyone) {
             let earlier = self.fan_out.take();
             let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
             self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
-            let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_mark(WILL) } else { 0 };
-            self.fan_out = self
-                .queue_plain(Publication { messages: &messages, view, seen, is_ordered, affinity }, earlier);
+            let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
+            self.fan_out = self.fan_out_to_subscribers(
+                MessageRun { messages: &messages, view, seen, is_ordered, affinity },
+                earlier,
+            );
             if self.fan_out.is_some() {
                 return;
             }
@@ -89,43 +92,43 @@ impl Sessions {
         }
     }
 
-    /// Only an import needs the mark of a will.
-    fn will_mark(&self, kind: u32) -> u32 {
+    /// The marker for a will's queue item. It is 0 unless this node runs alone, as only a later import needs the marker.
+    fn will_marker(&self, kind: u32) -> u32 {
         if self.has_rules_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
     }
 
     /// Removes messages that have reached their client, by their packet identifiers.
-    pub(super) fn remove_taken(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
+    pub(super) fn remove_acknowledged(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
         let (renumbers, mut has_moved) = (self.has_rules_3(), false);
-        self.take(slot, |queue| {
+        self.remove_and_refill(slot, |queue| {
             for id in ids {
                 has_moved |=
                     queue.remove(id).is_some_and(|position| renumbers && queue.renumber_before(position));
             }
         });
-        self.tell_moved(has_moved.then_some(slot));
+        self.notify_renumbered(has_moved.then_some(slot));
     }
 
-    /// Removes the messages of QoS 0 that a connection has sent before a position.
-    pub(super) fn remove_passed(&mut self, slot: u32, end: u64) {
+    /// Removes the QoS 0 messages before position `end`, which the connection has sent.
+    pub(super) fn remove_sent_qos0(&mut self, slot: u32, end: u64) {
         let (renumbers, mut has_moved) = (self.has_rules_3(), false);
-        self.take(slot, |queue| {
+        self.remove_and_refill(slot, |queue| {
             queue.remove_qos0(end);
             has_moved = renumbers && queue.renumber_before(end.min(queue.handed));
         });
-        self.tell_moved(has_moved.then_some(slot));
+        self.notify_renumbered(has_moved.then_some(slot));
     }
 
-    fn tell_moved(&mut self, slot: Option<u32>) {
+    fn notify_renumbered(&mut self, slot: Option<u32>) {
         self.work.has_new_rules |= slot.is_some();
         if let Some(session) = slot.map(|slot| &self.table[slot])
-            && let Some(address) = session.address_at(self.at.own)
+            && let Some(address) = session.local_conn_address(self.at.own)
         {
-            self.tell(address.shard, Notice::Moved(address, session.queue().handed));
+            self.notify_shard(address.shard, Notice::Moved(address, session.queue().handed));
         }
     }
 
-    fn take(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
+    fn remove_and_refill(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
         let time = self.has_current_rules().then_some(self.at.time);
         self.change_queue(slot, |editor| {
             let before = editor.queue.len();
@@ -133,7 +136,7 @@ impl Sessions {
             let taken = before - editor.queue.len();
             time.into_iter().for_each(|time| editor.queue.pace.add(taken, time));
         });
-        self.refill(slot);
+        self.refill_from_work_queues(slot);
     }
 
     pub(super) fn publish_will(&mut self, will: &Message, node: NodeKey, owner: Option<OwnedProfile>) {
@@ -141,10 +144,10 @@ impl Sessions {
         let address = self.at.new_blobs + self.new_blobs.len() as u64;
         self.new_blobs.extend_from_slice(message.as_bytes());
         let is_deferred = !self.due_wills.is_empty()
-            || (self.has_rules_3() && self.filters.count(message.view().topic) > WILL_TARGETS_MAX);
+            || (self.has_rules_3() && self.filters.count_matches(message.view().topic) > WILL_TARGETS_MAX);
         self.due_wills.push_back(DueWill {
             message,
-            end: End::of(will),
+            end: ConnectionEnd::from_will(will),
             node,
             address,
             owner,
@@ -154,7 +157,8 @@ impl Sessions {
         while !is_deferred && !self.deliver_wills() {}
     }
 
-    /// Precedes each request and timer, so that the slices do not change the result. Returns false if the budget has ended first.
+    /// Queues the pending wills. It runs before each request and timer, so slicing does not change the result. False if the
+    /// budget ran out.
     #[inline]
     pub(super) fn deliver_wills(&mut self) -> bool {
         while let Some(mut will) = self.due_wills.pop_front() {
@@ -167,29 +171,31 @@ impl Sessions {
         true
     }
 
-    /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
+    /// Publishes one will. Every node notifies its own non-replicated subscribers, so they get the will once, whichever node
+    /// dies.
     fn deliver_will(&mut self, DueWill { message, end, node, address, owner, fan_out }: &mut DueWill) {
         let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
-        let arrival = [Arrival::new(*address, message.as_bytes(), &encoded)];
+        let arrival = [ArrivingMessage::new(*address, message.as_bytes(), &encoded)];
         let view = encoded.message();
         let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
-        let affinity = self.will_mark(if is_presumed { PRESUMED_WILL } else { WILL });
+        let affinity = self.will_marker(if is_presumed { PRESUMED_WILL } else { WILL });
         let is_ordered = view.qos > QoS::AtMostOnce;
-        let publication = Publication { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
-        *fan_out = self.queue_plain(publication, fan_out.take());
+        let publication = MessageRun { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
+        *fan_out = self.fan_out_to_subscribers(publication, fan_out.take());
         if fan_out.is_some() {
             return;
         }
         let matches = |key: &&Arc<str>| {
-            shared(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
+            split_shared_filter(key)
+                .is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
         };
         let pick = if self.has_current_rules() {
-            Pick::Index(self.at.index as u32)
+            MemberSelector::Index(self.at.index as u32)
         } else {
-            Pick::Sticky(self.at.index)
+            MemberSelector::Sticky(self.at.index)
         };
         for key in self.filters.groups.keys().filter(matches).cloned().collect::<Vec<_>>() {
-            self.queue_shared(&key, pick, Reach::Picks(0), &arrival[0]);
+            self.queue_shared(&key, pick, FrameRecipients::Picks(0), &arrival[0]);
         }
         for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
             let is_in_charge = self.at.is_author && shard == 0;
@@ -208,22 +214,30 @@ impl Sessions {
     pub(super) fn queue_retained(
         &mut self,
         slot: u32,
-        Checked(bytes): Checked<'_>,
-        proposal: Written<'_>,
+        CheckedMessageBytes(bytes): CheckedMessageBytes<'_>,
+        proposal: JournaledBytes<'_>,
         options: u32,
         since: u64,
     ) {
         let Ok(encoded) = EncodedMessage::check(bytes) else { return };
-        let arrival = Arrival::new(proposal.address_of(bytes), bytes, &encoded);
-        let own = Stored::new(arrival.stored.blob, &MessageRef { retain: true, ..*encoded.message() });
-        let is_newer = |other: Stored| other.retained == own.retained && other.blob.sum != own.blob.sum;
-        if !self.table[slot].queue().since(since).filter_map(|item| item.stored).any(is_newer) {
-            self.change_queue(slot, |editor| editor.publish(&arrival, Item { options, ..Item::default() }));
+        let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
+        let own =
+            JournalMessage::new(arrival.stored.blob, &MessageRef { retain: true, ..*encoded.message() });
+        let is_newer =
+            |other: JournalMessage| other.retained == own.retained && other.blob.sum != own.blob.sum;
+        if !self.table[slot].queue().iter_from_position(since).filter_map(|item| item.stored).any(is_newer) {
+            self.change_queue(slot, |editor| {
+                editor.publish(&arrival, QueueItem { options, ..QueueItem::default() })
+            });
         }
     }
 
-    /// Begins a fan-out, or goes on with it. Returns its rest if the budget has ended first.
-    fn queue_plain(&mut self, publication: Publication<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
+    /// Begins or continues the fan-out to non-shared subscriptions. Returns the unfinished part if the work budget ran out.
+    fn fan_out_to_subscribers(
+        &mut self,
+        publication: MessageRun<'_>,
+        earlier: Option<FanOut>,
+    ) -> Option<FanOut> {
         let mut own = earlier.unwrap_or_else(|| {
             let mut targets = std::mem::take(&mut self.targets);
             let filters = self.filters.matches(publication.view.topic, &mut targets);
@@ -233,8 +247,8 @@ impl Sessions {
         });
         for messages in publication.messages.chunks(own.chunk_len).skip(own.chunk) {
             while let Some(target) = own.targets.get(own.target) {
-                self.queue(*target, Publication { messages, ..publication }, own.targets.len());
-                self.spend(messages.len() as u64);
+                self.queue_for_target(*target, MessageRun { messages, ..publication }, own.targets.len());
+                self.spend_budget(messages.len() as u64);
                 own.target += 1;
                 if !self.has_budget() && own.target < own.targets.len() {
                     return Some(own);
@@ -248,50 +262,58 @@ impl Sessions {
     }
 
     #[cold]
-    fn tell_queued_will(&mut self, slot: u32, will: &MessageRef<'_>) {
+    fn notify_queued_will(&mut self, slot: u32, will: &MessageRef<'_>) {
         let session = &self.table[slot];
-        if let Some(address) = session.address_at(self.at.own) {
-            self.tell(
+        if let Some(address) = session.local_conn_address(self.at.own) {
+            self.notify_shard(
                 address.shard,
                 Notice::QueuedWill(address, client_hash(will.publisher), session.queue().next),
             );
         }
     }
 
-    fn queue(
+    fn queue_for_target(
         &mut self,
         target: Target,
-        Publication { messages, view, seen, is_ordered, affinity }: Publication<'_>,
+        MessageRun { messages, view, seen, is_ordered, affinity }: MessageRun<'_>,
         targets: usize,
     ) {
         let session = &self.table[target.session()];
-        let options = options_for(target, session, &messages[0].stored);
+        let options = delivery_options(target, session, &messages[0].stored);
         let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
-        // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
+        // A shard makes the other deliveries to non-shared subscriptions itself, or may have made them while it had the
+        // session.
         let is_wanted = match session.presence {
             _ if options.no_local && view.publisher == session.id.as_bytes() => false,
-            _ if options.no_local && self.has_current_rules() && linked::is_own(view, &session.id) => false,
+            _ if options.no_local
+                && self.has_current_rules()
+                && linked::is_own_message(view, &session.id) =>
+            {
+                false
+            }
             Presence::Attached { .. } => is_logged,
             Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
-            Presence::Detached { how, index, .. } => index <= seen || (is_logged && how != Parting::Prepared),
+            Presence::Detached { how, index, .. } => {
+                index <= seen || (is_logged && how != DetachReason::Prepared)
+            }
         };
         if is_wanted {
-            let like = Item { options: options.pack(), affinity, ..Item::default() };
+            let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
             self.change_queue(target.session(), |editor| {
                 messages.iter().for_each(|one| editor.publish(one, like));
                 if targets >= SHARING_TARGETS_MIN {
-                    editor.share_end();
+                    editor.dedup_tail_blocks();
                 }
             });
             if is_ordered && options.qos > 0 {
-                self.tell_queued_will(target.session(), view);
+                self.notify_queued_will(target.session(), view);
             }
         }
     }
 }
 
-/// The options of a delivery.
-pub(super) fn options_for(target: Target, session: &Session, message: &Stored) -> Options {
+/// Computes the QoS, retain flag and other options with which a subscriber gets a message.
+pub(super) fn delivery_options(target: Target, session: &Session, message: &JournalMessage) -> Options {
     let options = target.options();
     let qos =
         if session.rules.upgrades_qos { options.qos.max(message.qos) } else { options.qos.min(message.qos) };

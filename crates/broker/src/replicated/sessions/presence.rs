@@ -1,96 +1,100 @@
-//! Sessions begin, get and lose connections, and end.
+//! The life cycle of replicated sessions: creation, attaching and detaching of connections, and expiry.
 
 use consensus::{NodeKey, codec};
 use mqtt::Epoch;
 
 use super::Sessions;
-use crate::ownership::{Admission, Claimant, Owner};
-use crate::replicated::notice::{Answer, Attached, Counted, Notice};
-use crate::replicated::pace::Pace;
-use crate::replicated::request::{Attach, Facts, Handle, Terms};
-use crate::replicated::session::{Parting, Presence, Session, connected_at};
-use crate::will::End;
-use crate::{Cause, SessionChange};
+use crate::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
+use crate::replicated::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
+use crate::replicated::pace::DeliveryRate;
+use crate::replicated::request::{AttachRequest, AttachmentToken, ConnectionFacts, SessionTerms};
+use crate::replicated::session::{DetachReason, Presence, Session, connected_at};
+use crate::will::ConnectionEnd;
+use crate::{ConnectionEndCause, SessionChange};
 
-/// No entry has more.
+/// Upper bound for the number of attach requests in one Raft log entry.
 const ATTACHES_PER_ENTRY: u64 = 1 << 20;
 
 impl Sessions {
-    pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: Attach<'_>) {
-        let (address, admission) = (attach.address, self.admission(attach.terms));
-        self.work.has_new_rules |= admission != Admission::Admit;
-        if admission == Admission::Refuse {
+    pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {
+        let (address, admission) = (attach.address, self.decide_takeover(attach.terms));
+        self.work.has_new_rules |= admission != TakeoverDecision::Admit;
+        if admission == TakeoverDecision::Refuse {
             if self.at.own == Some(node) {
-                self.tell(address.shard, Notice::Answer(address, Answer::Foreign));
+                self.notify_shard(address.shard, Notice::Answer(address, AttachAnswer::Foreign));
             }
             return;
         }
-        attach.clean_start |= admission == Admission::BeginAnew;
-        self.wills.note_attach(attach.terms.id, seen);
+        attach.clean_start |= admission == TakeoverDecision::BeginAnew;
+        self.wills.cancel_on_attach(attach.terms.id, seen);
         if self.has_current_rules() {
             // The number depends only on the position of the request in the Raft log, so the loss of an entry gives it to no other session.
             self.counters.attachments =
                 (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
         }
-        let answer = self.answer(node, seen, attach);
-        let slot = if let Answer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
+        let answer = self.attach_and_answer(node, seen, attach);
+        let slot =
+            if let AttachAnswer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
         if self.at.own == Some(node) {
-            self.tell(address.shard, Notice::Answer(address, answer));
+            self.notify_shard(address.shard, Notice::Answer(address, answer));
         }
         if let Some(slot) = slot {
             let limits = self.table[slot].limits();
             self.change_queue(slot, |editor| editor.queue.limits = limits);
-            self.refill(slot);
+            self.refill_from_work_queues(slot);
         }
     }
 
-    /// The shard has asked its own replica about the owner, but that may have lacked the latest entries.
-    fn admission(&self, terms: Terms<'_>) -> Admission {
+    /// Decides whether the client may take over the session. The shard has already asked its replica, which may have lacked
+    /// the latest entries.
+    fn decide_takeover(&self, terms: SessionTerms<'_>) -> TakeoverDecision {
         let slot = self.table.find(terms.id).filter(|_| self.has_rules_3());
         let judge = |slot: u32| {
-            let new = codec::take::<Facts<'_>>(&mut &*terms.facts.0)?;
-            let claimant = Claimant::without_session(Owner::of_facts(&new), new.restriction);
+            let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
+            let claimant = Claimant::without_session(OwnerIdentity::from_facts(&new), new.restriction);
             let old = (!claimant.is_unrestricted()).then_some(&*self.table[slot].facts)?;
-            Some(claimant.admission(Owner::of_facts(&codec::take(&mut &*old)?)))
+            Some(claimant.decide_takeover(OwnerIdentity::from_facts(&codec::take(&mut &*old)?)))
         };
-        slot.and_then(judge).unwrap_or(Admission::Admit)
+        slot.and_then(judge).unwrap_or(TakeoverDecision::Admit)
     }
 
-    fn answer(&mut self, node: NodeKey, seen: u64, attach: Attach<'_>) -> Answer {
-        let Attach { address, terms, clean_start, creates, will } = attach;
+    fn attach_and_answer(&mut self, node: NodeKey, seen: u64, attach: AttachRequest<'_>) -> AttachAnswer {
+        let AttachRequest { address, terms, clean_start, creates, will } = attach;
         let known = self.table.find(terms.id);
-        // A CONNECT that has waited behind a network split must not take the session from a later one.
+        // A CONNECT that was delayed by a network split must not take the session from a later CONNECT.
         if let Some(rival) = known.map(|slot| &self.table[slot]).filter(|rival| rival.attached_in > seen) {
-            return Answer::AskAgain { rival_at: connected_at(&rival.facts) };
+            return AttachAnswer::AskAgain { rival_at: connected_at(&rival.facts) };
         }
-        // The client had left its old connection when it sent this CONNECT, which may have waited for long.
+        // The client had left its old connection when it sent this CONNECT, which may have been delayed for a long time.
         if let Some(old) =
             known.filter(|old| self.table[*old].is_attached() && self.table[*old].will.is_some())
             && let Some(Epoch(sent_at)) = connected_at(terms.facts.0)
         {
-            self.table[old].end_will(End::before(sent_at.min(self.at.unix)));
+            self.table[old].set_will_end_time(ConnectionEnd::silent_before(sent_at.min(self.at.unix)));
         }
-        let cause = if clean_start { Cause::Discarded } else { Cause::TakenOver };
+        let cause = if clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
         let shard = (self.at.own == Some(node)).then_some(address.shard);
-        let kept = known.filter(|slot| self.vacate(*slot, cause, shard));
+        let kept = known.filter(|slot| self.free_for_new_connection(*slot, cause, shard));
         if kept.is_none() && !creates {
-            return Answer::NoSession;
+            return AttachAnswer::NoSession;
         }
-        let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, Parting::Disconnected));
+        let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, DetachReason::Disconnected));
         if self.table[slot].node != node {
-            [self.table[slot].node, node].into_iter().for_each(|node| self.count(node, Counted::TakenOver));
+            [self.table[slot].node, node]
+                .into_iter()
+                .for_each(|node| self.count_session_event(node, CountedSessionEvent::TakenOver));
         }
         self.counters.attachments += u64::from(!self.has_current_rules());
         self.slots_after_gap.iter_mut().for_each(|slots| _ = slots.insert(self.counters.attachments, slot));
         let (attachment, index) = (self.counters.attachments, self.at.index);
         let (unix, counts_sent, forked_until) =
             (self.at.unix, self.has_current_rules(), self.counters.forked_until);
-        self.update(slot, |session| {
-            // A packed queue has to get the limits by which it was counted.
+        self.update_session(slot, |session| {
+            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
             session.queue_mut();
-            let facts = counts_sent.then(|| session.widened(terms.facts.0, unix)).flatten();
+            let facts = counts_sent.then(|| session.facts_with_wider_window(terms.facts.0, unix)).flatten();
             if (1..forked_until).contains(&session.attached_in) {
-                session.doubt_packet_ids();
+                session.forget_awaiting_rel_ids();
             }
             session.presence = Presence::Attached { address, attachment };
             (session.node, session.attached_in) = (node, index);
@@ -98,22 +102,22 @@ impl Sessions {
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
         if self.has_rules_3() {
-            // The queue may have dropped a whole round of packet identifiers meanwhile.
+            // The queue may have dropped a whole cycle of packet identifiers while the client was offline.
             self.work.has_new_rules |= self.table[slot].queue_mut().renumber_before(u64::MAX);
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
         let queue = session.queue();
-        Answer::Attached(Box::new(Attached {
-            handle: Handle { slot, attachment },
+        AttachAnswer::Attached(Box::new(AttachedSession {
+            handle: AttachmentToken { slot, attachment },
             is_present: kept.is_some(),
             expiry: terms.rules.expiry,
             created_at: *created_at,
             subscriptions: subscriptions.clone(),
             awaiting_rel: awaiting_rel.ids.clone(),
-            doubtful: awaiting_rel.doubtful(),
+            doubtful: awaiting_rel.doubtful_fingerprints(),
             sent: queue.handed,
             window: queue.window.iter().copied().collect(),
-            backlog: session.backlog(),
+            backlog: session.backlog_summary(),
             late_until: if queue.backlog.qos0 > 0 {
                 queue.next
             } else {
@@ -122,10 +126,11 @@ impl Sessions {
         }))
     }
 
-    /// Makes a session ready for a new connection, which has a `shard` if it is on this node. Returns false if the session has ended.
-    fn vacate(&mut self, slot: u32, cause: Cause, shard: Option<u16>) -> bool {
+    /// Frees a session for a new connection, whose `shard` is set if it is on this node. Returns false if the session has
+    /// ended.
+    fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: Option<u16>) -> bool {
         if self.table[slot].is_attached() {
-            self.displace(slot, cause, Parting::Disconnected);
+            self.evict_connection(slot, cause, DetachReason::Disconnected);
         } else {
             self.expire_session(slot);
         }
@@ -134,9 +139,9 @@ impl Sessions {
         }
         self.report_change(shard, slot, SessionChange::ended_by(cause, None));
         let session = &self.table[slot];
-        if cause == Cause::Discarded || session.rules.expiry == 0 {
-            self.count(session.node, Counted::Discarded);
-            self.end(slot);
+        if cause == ConnectionEndCause::Discarded || session.rules.expiry == 0 {
+            self.count_session_event(session.node, CountedSessionEvent::Discarded);
+            self.end_session(slot);
             return false;
         }
         // Only a will with a delay is dropped when the client is back in time. [MQTT-3.1.3-9]
@@ -146,33 +151,39 @@ impl Sessions {
         true
     }
 
-    pub(super) fn begin_session(&mut self, node: NodeKey, terms: Terms<'_>, how: Parting) -> u32 {
-        let slot = self.table.vacant();
+    pub(super) fn begin_session(&mut self, node: NodeKey, terms: SessionTerms<'_>, how: DetachReason) -> u32 {
+        let slot = self.table.lowest_free_slot();
         self.insert(slot, Session::new(node, terms, how, self.at));
         slot
     }
 
-    /// Takes a session from its connection.
-    pub(super) fn displace(&mut self, slot: u32, cause: Cause, how: Parting) {
-        if let Some(address) = self.table[slot].address_at(self.at.own) {
-            self.tell(address.shard, Notice::Displaced(address, cause));
+    /// Detaches a session from its connection, and tells the connection's shard to close it.
+    pub(super) fn evict_connection(&mut self, slot: u32, cause: ConnectionEndCause, how: DetachReason) {
+        if let Some(address) = self.table[slot].local_conn_address(self.at.own) {
+            self.notify_shard(address.shard, Notice::Displaced(address, cause));
         }
         self.detach(slot, how, u64::MAX, |_| {});
     }
 
-    /// No message from the position `sent` on has left.
-    pub(super) fn detach(&mut self, slot: u32, how: Parting, sent: u64, change: impl FnOnce(&mut Session)) {
+    /// Marks a session as offline. No message at or after position `sent` has been sent.
+    pub(super) fn detach(
+        &mut self,
+        slot: u32,
+        how: DetachReason,
+        sent: u64,
+        change: impl FnOnce(&mut Session),
+    ) {
         let presence = Presence::detached(how, self.at);
         self.parted.extend((self.at.own == Some(self.table[slot].node)).then_some(slot));
-        self.update(slot, |session| {
+        self.update_session(slot, |session| {
             change(session);
             session.presence = presence;
             session.awaiting_rel.shrink_to_fit();
         });
         self.change_queue(slot, |editor| {
             editor.queue.remove_qos0(sent);
-            editor.queue.take_back(sent);
-            editor.queue.pace = Pace::NONE;
+            editor.queue.requeue_unsent(sent);
+            editor.queue.pace = DeliveryRate::NONE;
         });
         self.return_to_groups(slot, None);
         self.expire_session(slot);
@@ -181,31 +192,31 @@ impl Sessions {
     pub(super) fn expire_session(&mut self, slot: u32) {
         let session = &self.table[slot];
         if session.ends_at().is_some_and(|at| at <= self.at.time) {
-            self.report_change(self.reporter(), slot, SessionChange::EXPIRED);
-            self.end(slot);
+            self.report_change(self.reporting_shard(), slot, SessionChange::EXPIRED);
+            self.end_session(slot);
         } else if session.will_at().is_some_and(|at| at <= self.at.time) {
             self.fire_will(slot);
         }
     }
 
-    fn count(&mut self, node: NodeKey, counted: Counted) {
+    fn count_session_event(&mut self, node: NodeKey, counted: CountedSessionEvent) {
         if self.at.own == Some(node) {
-            self.tell(0, Notice::Count(counted));
+            self.notify_shard(0, Notice::Count(counted));
         }
     }
 
     fn fire_will(&mut self, slot: u32) {
-        if let Some(will) = self.update(slot, Session::take_will) {
+        if let Some(will) = self.update_session(slot, Session::take_will) {
             self.publish_will(&will.message.0, self.table[slot].node, self.will_owner(&self.table[slot]));
         }
     }
 
-    pub(super) fn end(&mut self, slot: u32) {
+    pub(super) fn end_session(&mut self, slot: u32) {
         let mut session = self.remove(slot);
-        self.count(session.node, Counted::Terminated);
+        self.count_session_event(session.node, CountedSessionEvent::Terminated);
         if let Some(will) = session.take_will() {
             self.publish_will(&will.message.0, session.node, self.will_owner(&session));
         }
-        self.give_back(&session);
+        self.redispatch_session_messages(&session);
     }
 }

@@ -1,5 +1,5 @@
-//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The Raft log publishes those of a lost node,
-//! and those of evicted clients (ADR 0062).
+//! Backup copies of the wills of clean sessions (ADR 0036). A running node publishes its wills itself. The Raft log
+//! publishes the wills of a lost node, and the wills of evicted clients (ADR 0062).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,49 +9,50 @@ use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
 use super::{RULES_3, Sessions};
-use crate::Cause;
+use crate::ConnectionEndCause;
 use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
-use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::{Body, Checked, Extension, Will, WillRequest};
-use crate::replicated::session::{Parting, Session};
-use crate::will::{End, RETURN_SECS};
+use crate::replicated::paged::{PagedKey, PagedMap};
+use crate::replicated::request::{CheckedMessage, CheckedMessageBytes, Extension, Will, WillRequest};
+use crate::replicated::session::{DetachReason, Session};
+use crate::will::{ConnectionEnd, RETURN_SECS};
 
-/// Milliseconds for which the clients of a lost node can connect again, and the node can return.
+/// Milliseconds before the wills of a lost node are published. In this time its clients can reconnect, or the node can
+/// return.
 const GRACE_MS: u64 = 7_000;
-/// The least that is left of them if one of two nodes goes on alone. It has waited for the other one before.
+/// Minimum grace period for wills when one of two nodes continues alone. That node has already waited for the other node.
 const GRACE_ALONE_MS: u64 = 2_000;
-/// Bytes of a copy in an image beside its client id and its message, roughly.
+/// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::replicated) struct WillCopy {
     pub node: NodeKey,
     pub stamp: u64,
-    /// The entry that has brought it.
+    /// The index of the Raft log entry that stored this copy.
     kept_in: u64,
-    /// Set when its node is lost, or has evicted its client.
+    /// The time at which the will is published. It is set when the client's node is lost, or has evicted the client.
     pub due_at: Option<u64>,
-    message: Body,
+    message: CheckedMessage,
 }
 
-/// A part of an image.
+/// A snapshot record about wills.
 #[derive(Serialize, Deserialize)]
 pub(in crate::replicated) enum WillRecord {
     Copy(Box<str>, WillCopy),
     Published(NodeKey, u64),
 }
 
-pub(in crate::replicated) struct Wills {
-    pub copies: Paged<u8, Arc<str>, WillCopy>,
+pub(in crate::replicated) struct ReplicatedWills {
+    pub copies: PagedMap<u8, Arc<str>, WillCopy>,
     pub count: usize,
-    /// A CONNECT with one of these client ids has to reach the replica.
+    /// A Bloom filter of the client ids that have a will copy. A CONNECT with such an id has to reach the replica.
     pub known: IdFilterWriter,
     timers: BTreeSet<(u64, Arc<str>)>,
     /// The latest stamp among the published wills of each node.
     published: BTreeMap<NodeKey, u64>,
     pub bytes: u64,
-    /// The shards of this node have been asked for their wills. It is no part of the replicated state.
+    /// True once the shards of this node have been asked for their wills. This field is not part of the replicated state.
     pub is_renewed: bool,
 }
 
@@ -71,17 +72,17 @@ impl PagedKey for Arc<str> {
     }
 }
 
-impl Wills {
-    /// `seed` is that of the sessions, so that one hash serves both filters.
-    pub fn new(seed: u64) -> Wills {
+impl ReplicatedWills {
+    /// `seed` must be the seed of the sessions, so that one hash of a client id serves both Bloom filters.
+    pub fn new(seed: u64) -> ReplicatedWills {
         let (copies, timers, published) = Default::default();
         let known = IdFilterWriter::new(FixedState::with_seed(seed), 0);
-        Wills { copies, count: 0, known, timers, published, bytes: 0, is_renewed: false }
+        ReplicatedWills { copies, count: 0, known, timers, published, bytes: 0, is_renewed: false }
     }
 
     fn insert(&mut self, id: Arc<str>, copy: WillCopy) {
         self.remove(&id);
-        self.bytes += bytes_of(&id, &copy);
+        self.bytes += will_copy_bytes(&id, &copy);
         self.timers.extend(copy.due_at.map(|at| (at, id.clone())));
         let filter = self.known.filter.clone();
         let hash = filter.hash(&id);
@@ -94,7 +95,7 @@ impl Wills {
     fn remove(&mut self, id: &str) -> Option<WillCopy> {
         let (id, copy) = self.copies.remove(id)?;
         self.count -= 1;
-        self.bytes -= bytes_of(&id, &copy);
+        self.bytes -= will_copy_bytes(&id, &copy);
         if let Some(at) = copy.due_at {
             self.timers.remove(&(at, id));
         }
@@ -111,8 +112,9 @@ impl Wills {
         self.published.get(&node).is_some_and(|last| stamp <= *last)
     }
 
-    /// A client connects through the Raft log. Its CONNECT may have waited behind a split, and be older than the will.
-    pub fn note_attach(&mut self, id: &str, seen: u64) {
+    /// Cancels the will copy of a client that attaches, unless its CONNECT was delayed by a split and is older than the
+    /// will.
+    pub fn cancel_on_attach(&mut self, id: &str, seen: u64) {
         if self.copies.get(id).is_some_and(|copy| copy.due_at.is_some() || copy.kept_in <= seen) {
             self.remove(id);
         }
@@ -122,10 +124,10 @@ impl Wills {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    pub fn records(&self) -> impl Iterator<Item = WillRecord> + use<> {
+    pub fn image_records(&self) -> impl Iterator<Item = WillRecord> + use<> {
         let published =
             self.published.clone().into_iter().map(|(node, stamp)| WillRecord::Published(node, stamp));
-        published.chain(self.copies.frozen().map(|(id, copy)| WillRecord::Copy(Box::from(&*id), copy)))
+        published.chain(self.copies.snapshot_iter().map(|(id, copy)| WillRecord::Copy(Box::from(&*id), copy)))
     }
 
     pub fn load(&mut self, record: WillRecord) {
@@ -136,12 +138,12 @@ impl Wills {
     }
 }
 
-fn bytes_of(id: &str, copy: &WillCopy) -> u64 {
+fn will_copy_bytes(id: &str, copy: &WillCopy) -> u64 {
     (COPY_BYTES + id.len() + copy.message.0.as_bytes().len()) as u64
 }
 
 impl Sessions {
-    pub(super) fn change_wills(&mut self, from: NodeKey, request: WillRequest<'_>) {
+    pub(super) fn apply_will_request(&mut self, from: NodeKey, request: WillRequest<'_>) {
         let wills = &mut self.wills;
         match request {
             WillRequest::Keep { id, stamp, message, renewed_by } => {
@@ -150,7 +152,7 @@ impl Sessions {
                         if other.node != from && other.stamp > stamp && other.due_at.is_none() => {}
                     (None, Some(shard)) if wills.has_published(from, stamp) => {
                         if self.at.own == Some(from) {
-                            self.tell(shard, Notice::WillPublished(id.into(), stamp));
+                            self.notify_shard(shard, Notice::WillPublished(id.into(), stamp));
                         }
                     }
                     _ => wills.insert(
@@ -166,8 +168,8 @@ impl Sessions {
             }
             WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
                 wills.published.insert(node, stamp);
-                // A will with the stamp 0 belongs to no connection any more, and the other history did not have it.
-                // The import leaves out the wills of a lost node, so those stay that are due here too.
+                // A will with timestamp 0 no longer belongs to a connection, and the other history did not have it. The
+                // import omits the wills of a lost node, so the wills that are also due here are kept.
                 let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
                 let has_rules_3 = self.counters.rules >= RULES_3;
                 self.work.has_new_rules |= has_rules_3;
@@ -181,7 +183,7 @@ impl Sessions {
                 let has_left =
                     |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);
-                if let Some(will) = slot.and_then(|slot| self.update(slot, Session::take_will)) {
+                if let Some(will) = slot.and_then(|slot| self.update_session(slot, Session::take_will)) {
                     self.start_will(from, id, *will);
                 }
             }
@@ -196,12 +198,12 @@ impl Sessions {
                     self.start_will(from, id, will);
                 }
             }
-            WillRequest::Lost { node, for_ms, entry } => self.end_false_wills(node, for_ms, entry),
+            WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
         }
     }
 
-    /// True if the client of a will has a connection, whose messages that will would follow.
-    pub(super) fn has_returned(&self, will: Checked<'_>) -> bool {
+    /// True if the client of a will is connected again, so that the will would arrive after the client's newer messages.
+    pub(super) fn has_will_client_returned(&self, will: CheckedMessageBytes<'_>) -> bool {
         let id = mqtt::message::decode(will.0).ok().and_then(|will| str::from_utf8(will.publisher).ok());
         id.is_some_and(|id| {
             self.table.find(id).is_some_and(|slot| self.table[slot].is_attached())
@@ -209,20 +211,21 @@ impl Sessions {
         })
     }
 
-    /// Ends the connections whose wills another history has published.
-    fn end_false_wills(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
+    /// Ends the connections whose wills another Raft history has published.
+    fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
         self.work.has_new_rules = true;
         for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
             let session = &self.table[slot];
             if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
-                // The import leaves that will out, so it is published here unless its client returns.
+                // The import omits that will, so this history publishes it unless the client reconnects.
                 self.table[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
-                self.displace(slot, Cause::NoQuorum, Parting::Disconnected);
+                self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::Disconnected);
             }
         }
     }
 
-    /// A proposal for a history that replaces this one, which it had in common up to `entry`.
+    /// Returns a proposal with the will state for a Raft history that replaces this history. Both are equal up to the index
+    /// `entry`.
     pub(super) fn salvage_wills(&self, entry: u64) -> Option<Vec<u8>> {
         let published =
             self.wills.published.iter().map(|(node, stamp)| WillRequest::Published(*node, *stamp));
@@ -232,36 +235,37 @@ impl Sessions {
             entry,
         });
         let mut requests = Vec::new();
-        published.chain(lost).for_each(|request| Extension::Will(request).put(&mut requests));
+        published.chain(lost).for_each(|request| Extension::Will(request).encode_into(&mut requests));
         Some(requests).filter(|requests| !requests.is_empty())
     }
 
     fn start_will(&mut self, node: NodeKey, id: &str, will: Will) {
         let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
-        // With the stamp 0, its publication says nothing about the connections that the node still has.
+        // The timestamp is 0, so that publishing this will does not mark the wills of the node's other connections as
+        // published.
         self.wills.insert(
             id.into(),
             WillCopy { node, stamp: 0, kept_in: self.at.index, due_at, message: will.message },
         );
     }
 
-    /// Starts the timers of the wills of a lost node. If it lives, it stops them by sending the wills again.
-    pub(super) fn orphan_wills(&mut self, node: NodeKey, end: Option<End>) {
+    /// Starts the timers of the wills of a lost node. If the node is still alive, it stops them by sending the wills again.
+    pub(super) fn start_wills_of_lost_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) {
         let grace = match end {
             _ if self.counters.forked_until != u64::MAX => GRACE_MS,
-            Some(End::Silent(heard)) if self.has_rules_3() => {
+            Some(ConnectionEnd::Silent(heard)) if self.has_rules_3() => {
                 GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(GRACE_ALONE_MS)
             }
             _ => GRACE_ALONE_MS,
         };
         for (mut copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
-            end.inspect(|end| end.set_in(&mut copy.message.0));
+            end.inspect(|end| end.store_in_will(&mut copy.message.0));
             self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });
         }
         self.wills.is_renewed &= self.at.own != Some(node);
     }
 
-    /// Returns false if none is due.
+    /// Publishes one will copy that is due. Returns false if none is due.
     pub(super) fn publish_orphaned_will(&mut self) -> bool {
         let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
         let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };

@@ -174,7 +174,7 @@ fn a_full_backlog_drops_the_oldest_messages_of_its_busiest_group_and_reports_the
     let (destination, m) = (harness.destination(2, 0), &mut harness.machines[2]);
     assert_eq!(std::mem::take(&mut m.driver.dropped), [(destination, DropReason::NodeQueueFull, 1); 2]);
     m.driver.interest.apply(&Change::Forget { destination });
-    m.shard.peer_forgotten(destination, Now(harness.now), &mut m.driver);
+    m.shard.handle_peer_left(destination, Now(harness.now), &mut m.driver);
     harness.wait(100);
     assert_eq!(
         harness.machines[2].driver.dropped,

@@ -3,7 +3,7 @@ use mqtt::packet::{Ack, AckKind, Packet, Publish, SubscriptionOptions};
 use mqtt::{Now, Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
-use crate::Input;
+use crate::PacketInput;
 use crate::groups::Rng;
 
 const V3: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
@@ -66,10 +66,10 @@ pub fn send(harness: &mut Harness, c: Conn, mut bytes: &[u8], together: bool) ->
     let mut used = 0;
     while let Some(packet) = frame(bytes, 10_000).unwrap() {
         let length = packet.length;
-        let input = Input { bytes: if together { bytes } else { &bytes[..length] }, packet: length };
+        let input = PacketInput { bytes: if together { bytes } else { &bytes[..length] }, packet: length };
         let packet = Packet::decode(c.version, &packet).unwrap();
         let m = &mut harness.machines[c.at];
-        let also = m.shard.packets(c.conn, packet, input, Now(harness.now), &mut m.driver);
+        let also = m.shard.handle_packets(c.conn, packet, input, Now(harness.now), &mut m.driver);
         bytes = &bytes[length + also..];
         used += also;
     }

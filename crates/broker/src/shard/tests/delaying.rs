@@ -4,7 +4,7 @@ use mqtt::Version;
 
 use super::harness::{Conn, ConnectOptions, Harness, V5};
 use crate::Settings;
-use crate::delayed::due;
+use crate::delayed::due_time;
 
 fn harness() -> (Harness, Conn, Conn) {
     let mut harness = Harness::with(1, 1, Settings { delayed: true, ..Settings::default() });
@@ -27,7 +27,7 @@ fn a_delayed_message_is_acknowledged_when_it_is_on_disk_and_published_when_it_is
     let machine = &mut harness.machines[0];
     assert_eq!((machine.shard.stats().messages_delayed, machine.shard.stats().messages_retained), (1, 0));
     let (key, message) = machine.driver.delayed.remove(0);
-    assert_eq!(due(key).0, machine.driver.epoch + 2000);
+    assert_eq!(due_time(key).0, machine.driver.epoch + 2000);
     assert_eq!(message.view().publisher, b"p");
     machine.shard.publish_local(&message.view(), &mut machine.driver);
     assert_eq!(harness.got(all), ["PUBLISH foo/bar x q1"]);
@@ -63,7 +63,7 @@ fn a_will_can_be_delayed_too() {
     harness.lose(c);
     let driver = &harness.machines[0].driver;
     let (key, message) = &driver.delayed[0];
-    assert_eq!((due(*key).0, message.view().topic), (driver.epoch + 5000, "gone"));
+    assert_eq!((due_time(*key).0, message.view().topic), (driver.epoch + 5000, "gone"));
 }
 
 #[test]

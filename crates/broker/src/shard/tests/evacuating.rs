@@ -5,9 +5,9 @@ use std::sync::Arc;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::*;
-use crate::registry::Absence;
+use crate::registry::AbsenceReason;
 use crate::routes::Destination;
-use crate::{Eviction, Moves, Settings, StoredSessions};
+use crate::{EvictionOptions, SessionMoveCounts, Settings, StoredSessions};
 
 const NOTHING: [&str; 0] = [];
 
@@ -47,7 +47,9 @@ fn outcome(harness: &mut Harness) -> (u64, u64) {
         harness.settle();
         harness.wait(100);
         let m = &mut harness.machines[0];
-        let Some(Moves { moved, failed }) = m.shard.continue_push(10, Now(harness.now), &mut m.driver) else {
+        let Some(SessionMoveCounts { moved, failed }) =
+            m.shard.continue_push(10, Now(harness.now), &mut m.driver)
+        else {
             return sum;
         };
         sum = (sum.0 + moved, sum.1 + failed);
@@ -56,7 +58,7 @@ fn outcome(harness: &mut Harness) -> (u64, u64) {
 }
 
 fn evict(harness: &mut Harness, count: usize) -> usize {
-    let eviction = Eviction { will_grace_secs: 10, ..Eviction::default() };
+    let eviction = EvictionOptions { will_grace_secs: 10, ..EvictionOptions::default() };
     let m = &mut harness.machines[0];
     let evicted = m.shard.evict_clients(count, &eviction, Now(harness.now), &mut m.driver);
     harness.wait(1);
@@ -196,7 +198,7 @@ fn a_stored_session_leaves_the_old_disk_only_when_the_new_one_has_it() {
     assert_eq!(on_disk(&harness, 0), 1);
     let m = &mut harness.machines[1];
     for ticket in m.driver.unsynced.take().unwrap() {
-        m.shard.routes_in(ticket, Now(harness.now), &mut m.driver);
+        m.shard.on_routes_synced(ticket, Now(harness.now), &mut m.driver);
     }
     assert_eq!(outcome(&mut harness), (1, 0));
     assert_eq!([0, 1].map(|at| on_disk(&harness, at)), [0, 1]);
@@ -215,7 +217,7 @@ fn a_session_stays_whole_if_its_recipient_declines_is_silent_stops_or_dies() {
         },
         |harness| {
             harness.settle();
-            harness.separate_as(&[0, 1, 0], Absence::Ended);
+            harness.separate_as(&[0, 1, 0], AbsenceReason::Ended);
         },
     ];
     for (n, fault) in faults.into_iter().enumerate() {

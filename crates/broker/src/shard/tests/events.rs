@@ -4,7 +4,7 @@ use mqtt::{Properties, Reason};
 use super::bursts::send;
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::EventKind::{self, *};
-use crate::{DropReason, Scope, Selection, Selector};
+use crate::{DropReason, Selection, Selector, SelectorScope};
 
 fn connect(harness: &mut Harness, at: usize, id: &str, options: ConnectOptions<'_>) -> Conn {
     let client = harness.connect(at, id, options);
@@ -12,11 +12,11 @@ fn connect(harness: &mut Harness, at: usize, id: &str, options: ConnectOptions<'
     client
 }
 
-fn select(harness: &mut Harness, at: usize, kinds: &[EventKind], scope: Scope) {
+fn select(harness: &mut Harness, at: usize, kinds: &[EventKind], scope: SelectorScope) {
     let machine = &mut harness.machines[at];
     machine.driver.selection = Selection::new([&Selector::new(kinds, scope)]);
     machine.driver.events.clear();
-    machine.shard.select(machine.driver.selection.clone());
+    machine.shard.select_events(machine.driver.selection.clone());
 }
 
 fn selected(harness: &mut Harness, at: usize) -> Vec<String> {
@@ -42,7 +42,7 @@ fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
     harness.subscribe(subscriber, "#", 0);
     // The publisher has cached the targets of this topic before the observer comes.
     assert!(is_burst(&mut harness, publisher, "a/b", 0));
-    select(&mut harness, 0, &[Published, Delivered], Scope::Topics(vec!["a/+".into(), "a/#".into()]));
+    select(&mut harness, 0, &[Published, Delivered], SelectorScope::Topics(vec!["a/+".into(), "a/#".into()]));
     assert!(!is_burst(&mut harness, publisher, "a/b", 0));
     assert_eq!(
         selected(&mut harness, 0),
@@ -53,7 +53,7 @@ fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
     assert!(is_burst(&mut harness, publisher, "other", 0));
     harness.publish(publisher, "other", "single", 0);
     assert!(harness.machines[0].driver.events.is_empty(), "no event is built for other topics");
-    select(&mut harness, 0, &[Connected], Scope::All);
+    select(&mut harness, 0, &[Connected], SelectorScope::All);
     assert!(is_burst(&mut harness, publisher, "a/b", 0));
 }
 
@@ -63,7 +63,7 @@ fn an_observer_of_one_client_gets_its_messages_one_by_one_and_no_others() {
     let [publisher, watched, other] = ["p", "w", "o"].map(|id| connect(&mut harness, 0, id, V5));
     harness.subscribe(other, "t", 1);
     harness.subscribe(watched, "t", 1);
-    select(&mut harness, 0, &[Published, Delivered, Acknowledged], Scope::Client("w".into()));
+    select(&mut harness, 0, &[Published, Delivered, Acknowledged], SelectorScope::Client("w".into()));
     for qos in [0, 1] {
         assert!(!is_burst(&mut harness, publisher, "t", qos));
         assert_eq!(selected(&mut harness, 0), ["Delivered w 1", "Delivered w 2"]);
@@ -80,7 +80,7 @@ fn each_message_of_a_burst_from_another_node_is_reported() {
     let mut harness = Harness::new(2, 1);
     let (publisher, subscriber) = (connect(&mut harness, 0, "p", V5), connect(&mut harness, 1, "s", V5));
     harness.subscribe(subscriber, "t", 0);
-    select(&mut harness, 1, &[Arrived, Delivered], Scope::Topics(vec!["t".into()]));
+    select(&mut harness, 1, &[Arrived, Delivered], SelectorScope::Topics(vec!["t".into()]));
     assert!(is_burst(&mut harness, publisher, "t", 0));
     assert_eq!(selected(&mut harness, 1), ["Arrived - 1", "Arrived - 2", "Delivered s 1", "Delivered s 2"]);
 }
@@ -88,7 +88,7 @@ fn each_message_of_a_burst_from_another_node_is_reported() {
 #[test]
 fn connections_and_subscriptions_are_reported() {
     let mut harness = Harness::new(1, 1);
-    select(&mut harness, 0, &[Connected, Subscribed, Unsubscribed, Disconnected], Scope::All);
+    select(&mut harness, 0, &[Connected, Subscribed, Unsubscribed, Disconnected], SelectorScope::All);
     let client = connect(&mut harness, 0, "c", V5);
     harness.subscribe(client, "$share/g/t", 1);
     harness.unsubscribe(client, "$share/g/t");
@@ -110,7 +110,7 @@ fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
         (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
     harness.subscribe(subscriber, "t", 1);
     harness.lose(subscriber);
-    select(&mut harness, 0, &[Queued, Dropped], Scope::All);
+    select(&mut harness, 0, &[Queued, Dropped], SelectorScope::All);
     for (topic, payload, qos) in [("t", "1", 1), ("t", "2", 1), ("t", "3", 0), ("u", "4", 0)] {
         harness.publish(publisher, topic, payload, qos);
     }
@@ -126,14 +126,14 @@ fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
     );
     assert_eq!((missed.total, missed.queue_full), (2, 1));
     let drops = machine.shard.take_drops(&mut machine.driver);
-    let tallies: Vec<_> = drops.iter().map(|(reason, tally)| (reason, tally.worst())).collect();
+    let tallies: Vec<_> = drops.iter().map(|(reason, tally)| (reason, tally.top_clients())).collect();
     assert_eq!(tallies, [(DropReason::QueueFull, vec![("s", 1)])]);
 }
 
 #[test]
 fn a_session_that_moves_is_taken_over_on_one_node_and_resumed_on_the_other() {
     let mut harness = Harness::new(2, 1);
-    (0..2).for_each(|at| select(&mut harness, at, &[Session, Connack, Disconnected], Scope::All));
+    (0..2).for_each(|at| select(&mut harness, at, &[Session, Connack, Disconnected], SelectorScope::All));
     harness.connect(0, "c", PERSISTENT);
     harness.connect(1, "c", PERSISTENT);
     harness.wait(1_000);
@@ -160,7 +160,7 @@ fn a_will_has_its_client_and_comes_before_the_end_of_the_session() {
         let delay = if id == "a" { 0 } else { 60 };
         connect(&mut harness, 0, id, ConnectOptions { will: Some(("w", "bye", delay)), expiry: delay, ..V5 })
     });
-    select(&mut harness, 0, &[Session, Published, Dropped], Scope::All);
+    select(&mut harness, 0, &[Session, Published, Dropped], SelectorScope::All);
     harness.disconnect(first, Reason::DisconnectWithWill);
     assert_eq!(
         selected(&mut harness, 0),
@@ -178,7 +178,7 @@ fn a_will_has_its_client_and_comes_before_the_end_of_the_session() {
 fn a_refusal_by_the_shard_is_a_connack_without_a_session() {
     let mut harness = Harness::new(1, 1);
     harness.zone.max_clientid_len = 3;
-    select(&mut harness, 0, &[Session, Connected, Connack], Scope::All);
+    select(&mut harness, 0, &[Session, Connected, Connack], SelectorScope::All);
     harness.connect(0, "long", V5);
     assert_eq!(selected(&mut harness, 0), ["client_identifier_not_valid long -"]);
 }
@@ -188,7 +188,7 @@ fn each_acl_check_is_reported_before_its_request() {
     let mut harness = Harness::new(1, 1);
     harness.zone.enable_acl = true;
     let client = connect(&mut harness, 0, "c", V5);
-    select(&mut harness, 0, &[AclChecked, Subscribing, Subscribed, Unsubscribing], Scope::All);
+    select(&mut harness, 0, &[AclChecked, Subscribing, Subscribed, Unsubscribing], SelectorScope::All);
     harness.subscribe(client, "s", 0);
     harness.unsubscribe(client, "unknown");
     assert_eq!(
@@ -204,7 +204,7 @@ fn retained_shared_repeated_and_queued_messages_are_reported_when_they_are_sent(
     let mut harness = Harness::new(1, 1);
     let (publisher, subscriber) =
         (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
-    select(&mut harness, 0, &[Delivered], Scope::All);
+    select(&mut harness, 0, &[Delivered], SelectorScope::All);
     harness.publish_only(publisher, "t", "retained", 1, true);
     harness.settle();
     harness.subscribe_with(
@@ -231,7 +231,7 @@ fn messages_of_qos_2_that_the_protocol_refuses_are_reported() {
     let mut harness = Harness::new(1, 1);
     harness.zone.max_awaiting_rel = Some(1);
     let client = connect(&mut harness, 0, "c", V5);
-    select(&mut harness, 0, &[Dropped], Scope::All);
+    select(&mut harness, 0, &[Dropped], SelectorScope::All);
     for (id, payload) in [(1, b'a'), (1, b'b'), (2, b'c')] {
         harness.send(client, &[0x34, 7, 0, 1, b't', 0, id, 0, payload]);
     }

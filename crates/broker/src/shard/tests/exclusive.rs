@@ -2,7 +2,7 @@ use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptio
 use mqtt::{Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
-use crate::access::{Access, Operation, Subject, Verdict};
+use crate::access::{Access, AclSubject, Operation, Verdict};
 use crate::routes::Destination;
 
 fn harness(nodes: usize, shards: u16) -> Harness {
@@ -29,7 +29,7 @@ fn send_subscribe(harness: &mut Harness, c: Conn, filters: &[&str]) {
     let options = SubscriptionOptions { qos: q(1), ..Default::default() };
     let filters: Vec<_> = filters.iter().map(|filter| SubscribeFilter { filter, options }).collect();
     let mut bytes = Vec::new();
-    Subscribe::encode_for(c.version, 1, Properties::NONE, &filters, &mut bytes);
+    Subscribe::encode_with_filters(c.version, 1, Properties::NONE, &filters, &mut bytes);
     harness.send(c, &bytes);
 }
 
@@ -201,11 +201,11 @@ fn a_client_that_disconnects_before_the_answer_gets_no_exclusive_filter() {
 struct Nobody;
 
 impl Access for Nobody {
-    fn ask(&self, _: &Subject<'_>, _: Operation, _: &str) -> Verdict {
+    fn check_permission(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> Verdict {
         Verdict::Deny
     }
 
-    fn always(&self, _: &Subject<'_>, _: Operation) -> Option<Verdict> {
+    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         Some(Verdict::Deny)
     }
 
@@ -221,7 +221,7 @@ fn a_client_that_is_denied_before_the_answer_gets_no_exclusive_filter() {
     send_subscribe(&mut harness, a, &["plain", "$exclusive/t"]);
     let m = &mut harness.machines[0];
     m.shard.permissions.set_rules(Box::new(Nobody));
-    m.shard.recheck(mqtt::Now(0), &mut m.driver);
+    m.shard.recheck_subscriptions(mqtt::Now(0), &mut m.driver);
     harness.settle();
     assert_eq!(harness.got(a), ["SUBACK 1 135"]);
     assert_eq!((harness.exclusive_filters(), harness.machines[0].shard.gauges().subscriptions), (vec![], 0));
@@ -232,7 +232,7 @@ fn after_a_network_split_the_later_exclusive_subscription_ends() {
     let mut harness = harness(2, 1);
     let (a, b) = (open(&mut harness, 0, "a", V5), open(&mut harness, 1, "b", PERSISTENT));
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, _| exclusive.mask(Destination::peer(peer)));
+        harness.decide(node, |exclusive, _| exclusive.mark_unreachable(Destination::peer(peer)));
     }
     harness.cut = true;
     assert_eq!(subscribe(&mut harness, a, &["$exclusive/t"]), ["SUBACK 1"]);
@@ -241,7 +241,7 @@ fn after_a_network_split_the_later_exclusive_subscription_ends() {
     harness.lose(b);
     harness.cut = false;
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, out| exclusive.unmask(Destination::peer(peer), out));
+        harness.decide(node, |exclusive, out| exclusive.mark_reachable(Destination::peer(peer), out));
     }
     harness.settle();
     assert_eq!(harness.exclusive_filters(), [(0, "t".into(), "a".into())]);
@@ -256,7 +256,7 @@ fn a_session_that_arrives_with_the_exclusive_filter_of_another_loses_it() {
     let mut harness = harness(2, 1);
     let (a, b) = (open(&mut harness, 0, "a", V5), open(&mut harness, 1, "b", PERSISTENT));
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, _| exclusive.mask(Destination::peer(peer)));
+        harness.decide(node, |exclusive, _| exclusive.mark_unreachable(Destination::peer(peer)));
     }
     harness.cut = true;
     assert_eq!(subscribe(&mut harness, a, &["$exclusive/t"]), ["SUBACK 1"]);

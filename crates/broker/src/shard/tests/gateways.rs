@@ -1,15 +1,15 @@
 //! Clients for which a gateway speaks.
 
 use config::gateways::Kind;
-use mqtt::gateway::{self, Control, End, Loss};
+use mqtt::gateway::{self, Control, EndReason, LossReason};
 use mqtt::packet::Will;
 use mqtt::{Now, Packet, Properties, QoS, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use super::storing::restart;
-use crate::access::{Access, Answer, Operation, Subject, Verdict};
+use crate::access::{Access, AclAnswer, AclSubject, Operation, Verdict};
 use crate::shard::publish::GATEWAY_PUBLISHERS_MAX;
-use crate::{Cause, Gateway, Input, Pressure, Wait};
+use crate::{Completion, ConnectionEndCause, Gateway, PacketInput, Pressure};
 
 const WITH_WILL: ConnectOptions<'_> = ConnectOptions { will: Some(("will", "first", 0)), ..V5 };
 
@@ -31,7 +31,7 @@ fn watch(harness: &mut Harness) -> Conn {
 
 fn control(harness: &mut Harness, device: Conn, control: Control<'_>) {
     let m = &mut harness.machines[0];
-    m.shard.control(device.conn, control, Now(harness.now), &mut m.driver);
+    m.shard.handle_gateway_control(device.conn, control, Now(harness.now), &mut m.driver);
 }
 
 fn set_will<'a>(topic: &'a str, text: &'a str) -> Control<'a> {
@@ -47,7 +47,7 @@ fn authorize(topic: &str, access: gateway::Access) -> Control<'_> {
 struct Narrow;
 
 impl Access for Narrow {
-    fn ask(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
+    fn check_permission(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
         let (Operation::Publish { qos, .. } | Operation::Subscribe { qos }) = operation;
         if topic == "t" && qos == QoS::AtMostOnce && who.peer.ip().is_loopback() {
             Verdict::Allow
@@ -56,7 +56,7 @@ impl Access for Narrow {
         }
     }
 
-    fn always(&self, _: &Subject<'_>, _: Operation) -> Option<Verdict> {
+    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         None
     }
 
@@ -64,7 +64,7 @@ impl Access for Narrow {
         1
     }
 
-    fn needs_back_end(&self, _: &Subject<'_>, _: Operation, topic: &str) -> bool {
+    fn needs_back_end(&self, _: &AclSubject<'_>, _: Operation, topic: &str) -> bool {
         topic == "remote"
     }
 }
@@ -84,7 +84,7 @@ fn a_lowered_message_is_answered_with_the_true_reason_after_its_holds() {
     harness.machines[0].driver.pressure = Pressure::Shed;
     harness.publish(device, "t", "shed", 1);
     let driver = &mut harness.machines[0].driver;
-    (driver.pressure, driver.disk) = (Pressure::None, Wait::Later);
+    (driver.pressure, driver.disk) = (Pressure::None, Completion::Later);
     harness.publish_only(device, "t", "held", 1, true);
     assert_eq!(harness.got(device), ["PUBACK 9 NOT_AUTHORIZED", "PUBACK 9 QUOTA_EXCEEDED"]);
     harness.settle();
@@ -106,9 +106,9 @@ fn packets_in_a_row_are_all_lowered_and_answered_also_under_a_new_zone() {
         let mut bytes = &b"\x32\x07\0\x01t\0\x01\0a\x32\x07\0\x01t\0\x02\0b"[..];
         while let Some(frame) = mqtt::frame(bytes, 100).unwrap() {
             let (packet, input) =
-                (Packet::decode(Version::V5, &frame).unwrap(), Input { bytes, packet: frame.length });
-            bytes =
-                &bytes[frame.length + m.shard.packets(device.conn, packet, input, Now(0), &mut m.driver)..];
+                (Packet::decode(Version::V5, &frame).unwrap(), PacketInput { bytes, packet: frame.length });
+            bytes = &bytes
+                [frame.length + m.shard.handle_packets(device.conn, packet, input, Now(0), &mut m.driver)..];
         }
         assert_eq!(harness.got(device), ["PUBACK 1 SUCCESS", "PUBACK 2 SUCCESS"]);
         assert_eq!(harness.got(watcher), ["PUBLISH t a q0", "PUBLISH t b q0"]);
@@ -131,12 +131,12 @@ fn the_keep_alive_is_listed_but_not_checked() {
 #[test]
 fn an_end_has_the_reason_of_4_4_and_publishes_the_will_at_most_once() {
     let cases = [
-        (Kind::Sn, End::Normal, "normal", 0),
-        (Kind::Sn, End::TimedOut, "keepalive_timeout", 1),
-        (Kind::Sn, End::Overslept, "asleep_timeout", 1),
-        (Kind::Sn, End::Shutdown, "server_shutting_down", 1),
-        (Kind::Stomp, End::ProtocolError, "frame_error", 1),
-        (Kind::Lwm2m, End::Normal, "deregister", 0),
+        (Kind::Sn, EndReason::Normal, "normal", 0),
+        (Kind::Sn, EndReason::TimedOut, "keepalive_timeout", 1),
+        (Kind::Sn, EndReason::Overslept, "asleep_timeout", 1),
+        (Kind::Sn, EndReason::Shutdown, "server_shutting_down", 1),
+        (Kind::Stomp, EndReason::ProtocolError, "frame_error", 1),
+        (Kind::Lwm2m, EndReason::Normal, "deregister", 0),
     ];
     for (kind, end, word, wills) in cases {
         let mut harness = Harness::new(1, 1);
@@ -144,7 +144,7 @@ fn an_end_has_the_reason_of_4_4_and_publishes_the_will_at_most_once() {
         control(&mut harness, device, Control::End(end));
         harness.lose(device);
         harness.wait(2_000);
-        assert_eq!((harness.closed(device).unwrap().word(), harness.got(watcher).len()), (word, wills));
+        assert_eq!((harness.closed(device).unwrap().name(), harness.got(watcher).len()), (word, wills));
     }
 }
 
@@ -210,7 +210,7 @@ fn the_verdict_of_a_back_end_stays_with_a_new_will() {
         let (mut harness, device, watcher) = with_acl(Kind::Sn);
         let (shard, request) = (&mut harness.machines[0].shard, set_will("remote", "x"));
         let (operation, topic) = shard.missing_verdicts_of_control(device.conn, &request, Now(0)).remove(0);
-        shard.note_verdicts(device.conn, vec![Answer { operation, topic, verdict, may_be_cached: true }]);
+        shard.store_verdicts(device.conn, vec![AclAnswer { operation, topic, verdict, may_be_cached: true }]);
         assert_eq!(shard.missing_verdicts_of_control(device.conn, &request, Now(0)), []);
         control(&mut harness, device, request);
         harness.wait(3_600_000);
@@ -227,7 +227,7 @@ fn a_drop_counts_for_its_client_and_only_a_gateway_may_report_it() {
         control(
             &mut harness,
             conn,
-            Control::Dropped { topic: "t", qos: QoS::AtMostOnce, loss: Loss::TooLarge },
+            Control::Dropped { topic: "t", qos: QoS::AtMostOnce, loss: LossReason::TooLarge },
         );
     }
     let shard = &harness.machines[0].shard;
@@ -237,7 +237,7 @@ fn a_drop_counts_for_its_client_and_only_a_gateway_may_report_it() {
     );
     assert_eq!(
         [device, watcher].map(|conn| harness.closed(conn)),
-        [None, Some(Cause::Refused(Reason::ProtocolError))]
+        [None, Some(ConnectionEndCause::Refused(Reason::ProtocolError))]
     );
 }
 
@@ -254,7 +254,7 @@ fn idle_devices_keep_no_caches_and_still_reach_their_subscribers() {
         harness.publish(device, "$unheard", "", 0);
     }
     let clients = &harness.machines[0].shard.clients;
-    assert!(clients[clients.at(first.conn).unwrap()].publisher.is_none());
+    assert!(clients[clients.slot_of_conn(first.conn).unwrap()].publisher.is_none());
     harness.publish(first, "t", "after", 0);
     assert_eq!(harness.got(watcher), ["PUBLISH t before q0", "PUBLISH t after q0"]);
 }

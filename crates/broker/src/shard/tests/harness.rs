@@ -28,9 +28,9 @@ pub use driver::Driver;
 pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 
 use crate::access::AllowAll;
-use crate::exclusive::{Exclusive, RoundId};
-use crate::holders::{Announcement, Holders};
-use crate::registry::Absence;
+use crate::exclusive::{ExclusiveClaims, RoundId};
+use crate::holders::{HolderAnnouncement, Holders};
+use crate::registry::AbsenceReason;
 use crate::routes::{Change, Destination, GroupCount, Interest};
 use crate::session_log::LogEntry;
 use crate::settings::Settings;
@@ -88,7 +88,7 @@ fn peer(node: usize) -> Destination {
 pub struct Harness {
     pub machines: Vec<Machine>,
     /// The exclusive claims of each node, entries in transit to other nodes, and rounds that wait for them.
-    pub exclusive: Vec<Exclusive>,
+    pub exclusive: Vec<ExclusiveClaims>,
     entries: VecDeque<(usize, Arc<str>, Option<Vec<u8>>)>,
     rounds: VecDeque<(usize, RoundId)>,
     pub now: u64,
@@ -99,14 +99,14 @@ pub struct Harness {
     /// The side of a network split on which each node is.
     sides: Vec<usize>,
     /// The peers that each node counts as down, by node and peer.
-    masked: BTreeMap<(usize, usize), Absence>,
+    masked: BTreeMap<(usize, usize), AbsenceReason>,
     /// Claims and frames that wait for the end of the split, by sender and receiver.
     late_claims: Vec<(usize, usize, String, Option<Stamp>)>,
     pub late_forwards: Vec<(usize, usize, Vec<u8>)>,
     late_handoffs: Vec<(usize, usize, Vec<u8>)>,
     /// The holders of each node, and announcements that have not arrived, by sending and receiving node.
     holders: Vec<Holders>,
-    announcements: Vec<(usize, usize, Announcement)>,
+    announcements: Vec<(usize, usize, HolderAnnouncement)>,
 }
 
 impl Harness {
@@ -119,17 +119,17 @@ impl Harness {
         let all = (0..nodes).flat_map(|node| (0..shards).map(move |number| (node, number))).zip(77..);
         let machines =
             all.map(|((node, number), seed)| Machine::new(node, number, nodes, seed, &settings)).collect();
-        let mut exclusive: Vec<Exclusive> = (0..nodes).map(|_| Exclusive::default()).collect();
+        let mut exclusive: Vec<ExclusiveClaims> = (0..nodes).map(|_| ExclusiveClaims::default()).collect();
         for (node, exclusive) in exclusive.iter_mut().enumerate() {
             for other in (0..nodes).filter(|other| *other != node) {
-                exclusive.unmask(peer(other), &mut Vec::new());
+                exclusive.mark_reachable(peer(other), &mut Vec::new());
             }
         }
         let mut holders: Vec<Holders> = (0..nodes).map(|_| Holders::default()).collect();
         for holders in &mut holders {
             for other in 0..nodes {
                 holders.set_node_key(peer(other), other as u64 + 1);
-                holders.peer_complete(peer(other));
+                holders.finish_peer_snapshot(peer(other));
             }
         }
         Harness {
@@ -156,7 +156,7 @@ impl Harness {
         for _ in 0..1000 {
             self.spread_routes();
             for machine in &mut self.machines {
-                machine.log.extend(machine.shard.log_checked());
+                machine.log.extend(machine.shard.take_session_changes_checked());
             }
             if !self.step() {
                 return;

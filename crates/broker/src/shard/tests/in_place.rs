@@ -37,7 +37,7 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
         let message = Message::from_buffer([head, vec![b'x'; 40_000]].concat().into()).unwrap();
         m.shard.publish_in_place(publisher.conn, publish, &message, Now(harness.now), &mut m.driver);
         for subscriber in subscribers {
-            let written = m.driver.outs[&subscriber.conn].unwritten().last().unwrap();
+            let written = m.driver.outs[&subscriber.conn].unwritten_slices().last().unwrap();
             assert!(written == message.payload());
             assert_eq!(std::ptr::eq(written, message.payload()), !is_outdated, "QoS {qos}");
         }

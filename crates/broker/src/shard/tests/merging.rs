@@ -4,7 +4,7 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::registry::Absence;
+use crate::registry::AbsenceReason;
 
 /// Three nodes. The client x has a session on node 0 that has subscribed `filter`. Nodes 0 and 2 have a publisher each.
 fn harness(filter: &str) -> (Harness, Conn, [Conn; 2]) {
@@ -314,7 +314,7 @@ fn the_last_session_expiry_decides_whether_a_session_is_persistent() {
 #[test]
 fn completed_qos_2_messages_do_not_come_again_from_the_old_node_of_a_session() {
     for connected in [false, true] {
-        for absence in [Absence::Ended, Absence::OutOfReach] {
+        for absence in [AbsenceReason::Ended, AbsenceReason::OutOfReach] {
             let (mut harness, x, [p0, _]) = harness("t");
             if !connected {
                 harness.lose(x);
@@ -346,7 +346,7 @@ fn a_node_that_stops_during_a_handoff_returns_the_qos_2_messages_that_it_has_not
     m.shard.drain(Now(harness.now), &mut m.driver);
     harness.settle();
     harness.wait(500);
-    harness.separate_as(&[0, 1, 0], Absence::Ended);
+    harness.separate_as(&[0, 1, 0], AbsenceReason::Ended);
     let back = connect_later(&mut harness, 0, PERSISTENT);
     assert_eq!(harness.read_all(back), ["2", "3", "4"]);
 }

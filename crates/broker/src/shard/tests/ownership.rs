@@ -45,7 +45,7 @@ fn finds_its_message(login: Connect) -> Client {
 }
 
 #[track_caller]
-fn refuses_strangers(nodes: &Cluster, setting: SessionOwner) {
+fn refuses_unverified(nodes: &Cluster, setting: SessionOwner) {
     for node in nodes.iter() {
         for kind in Kind::ALL {
             assert_eq!(node.connect("id").gateway(kind).answer(), REFUSED);
@@ -64,17 +64,17 @@ fn a_stranger_leaves_a_session_and_its_connection_untouched_on_every_node() {
         for setting in [SessionOwner::Any, SessionOwner::Username] {
             let nodes = cluster(3, durability, setting);
             leave_session(&nodes, owner(&nodes[0]), "t");
-            refuses_strangers(&nodes, setting);
+            refuses_unverified(&nodes, setting);
             nodes.wait(90_000);
             let mut client = finds_its_message(owner(&nodes[1]));
-            refuses_strangers(&nodes, setting);
+            refuses_unverified(&nodes, setting);
             nodes[2].client("publisher").publish("t", "live", 1);
             assert_eq!(client.message().text, "live");
 
             let mut clean = nodes[2].connect("id").user("shop").open();
             assert_eq!(client.ended(), Some(Reason::SessionTakenOver));
             nodes.wait(100);
-            refuses_strangers(&nodes, setting);
+            refuses_unverified(&nodes, setting);
             clean.ping();
             clean.close();
             nodes.wait(100);
@@ -118,7 +118,7 @@ fn a_session_keeps_its_owner_through_a_restart_and_the_loss_of_its_node() {
         nodes[2].start();
         admitted.into_iter().for_each(|mut client| _ = client.ended());
         nodes.wait(90_000);
-        refuses_strangers(&nodes, SessionOwner::Username);
+        refuses_unverified(&nodes, SessionOwner::Username);
         finds_its_message(owner(&nodes[1]));
     }
 }
@@ -145,7 +145,7 @@ fn a_session_outlives_a_stranger_behind_a_split() {
         if let Some(mut thief) = thief {
             assert_eq!(thief.message_within(1), None);
         }
-        refuses_strangers(&nodes, SessionOwner::Username);
+        refuses_unverified(&nodes, SessionOwner::Username);
         finds_its_message(owner(&nodes[1]));
     }
 }

@@ -9,9 +9,9 @@ use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::access::Verdict;
 use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use crate::migration::HandoffMessage;
-use crate::registry::Absence;
+use crate::registry::AbsenceReason;
 use crate::routes::Destination;
-use crate::{Cause, Extent, Wait};
+use crate::{Completion, ConnectionEndCause, RouteSyncScope};
 
 const OLD: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 
@@ -23,12 +23,12 @@ fn a_second_connection_takes_the_session_over_on_the_same_node() {
     harness.subscribe(first, "t", 1);
     let second = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(first), ["DISCONNECT session_taken_over"]);
-    assert_eq!(harness.closed(first), Some(Cause::TakenOver));
+    assert_eq!(harness.closed(first), Some(ConnectionEndCause::TakenOver));
     assert_eq!(harness.got(second), ["CONNACK success present"]);
     harness.publish(second, "t", "mine", 1);
     assert_eq!(harness.payloads(second), ["mine"]);
     let third = harness.connect(0, "x", V5);
-    assert_eq!(harness.closed(second), Some(Cause::Discarded));
+    assert_eq!(harness.closed(second), Some(ConnectionEndCause::Discarded));
     assert_eq!(harness.got(third), ["CONNACK success"]);
     harness.publish(third, "t", "gone", 0);
     assert!(harness.got(third).is_empty());
@@ -64,7 +64,7 @@ fn messages_are_kept_if_a_connection_ends_with_its_first_answer() {
     harness.lose(c);
     harness.publish(p, "t", "waits", 1);
     let deaf = harness.connect(0, "c", ConnectOptions { packet_max: 4, ..PERSISTENT });
-    assert_eq!(harness.closed(deaf), Some(Cause::Refused(Reason::PacketTooLarge)));
+    assert_eq!(harness.closed(deaf), Some(ConnectionEndCause::Refused(Reason::PacketTooLarge)));
     assert!(harness.got(deaf).is_empty());
     let c = harness.connect(0, "c", PERSISTENT);
     let got = harness.got(c);
@@ -74,7 +74,7 @@ fn messages_are_kept_if_a_connection_ends_with_its_first_answer() {
     let short = harness.connect(0, "d", ConnectOptions { packet_max: 5, ..PERSISTENT });
     assert_eq!(harness.got(short), ["CONNACK success"]);
     harness.subscribe_with(short, "kept", Default::default(), 0);
-    assert_eq!(harness.closed(short), Some(Cause::Refused(Reason::PacketTooLarge)));
+    assert_eq!(harness.closed(short), Some(ConnectionEndCause::Refused(Reason::PacketTooLarge)));
     let d = harness.connect(0, "d", PERSISTENT);
     assert_eq!(harness.got(d), ["CONNACK success present", "PUBLISH kept retained q0 retain"]);
 }
@@ -85,11 +85,11 @@ fn a_suback_that_is_too_large_ends_the_connection_and_a_session_without_expiry()
     let mut harness = Harness::new(1, 1);
     (harness.zone.max_packet_size, harness.zone.max_awaiting_rel, harness.zone.max_topic_alias) =
         (None, None, 0);
-    for routes in [Wait::Over, Wait::Later] {
+    for routes in [Completion::Over, Completion::Later] {
         harness.machines[0].driver.routes = routes;
         let c = harness.connect(0, "c", ConnectOptions { packet_max: 5, ..V5 });
         harness.subscribe_with(c, "t", Default::default(), 0);
-        assert_eq!(harness.closed(c), Some(Cause::Refused(Reason::PacketTooLarge)));
+        assert_eq!(harness.closed(c), Some(ConnectionEndCause::Refused(Reason::PacketTooLarge)));
         assert_eq!(harness.machines[0].shard.gauges().sessions, 0);
     }
 }
@@ -107,7 +107,7 @@ fn a_node_that_waits_for_a_session_is_answered_if_the_session_ends_with_its_conn
     // The CONNACK is too large for this client, and its session ends with the connection.
     let deaf = harness.connect_only(0, "x", ConnectOptions { clean: false, packet_max: 4, ..V5 });
     harness.settle();
-    assert_eq!(harness.closed(deaf), Some(Cause::Refused(Reason::PacketTooLarge)));
+    assert_eq!(harness.closed(deaf), Some(ConnectionEndCause::Refused(Reason::PacketTooLarge)));
     assert_eq!(harness.machines[0].shard.gauges().sessions, 0);
 }
 
@@ -145,7 +145,7 @@ fn a_silent_client_is_disconnected_after_its_keep_alive() {
     harness.wait(14_999);
     assert_eq!(harness.closed(c), None);
     harness.wait(2);
-    assert_eq!(harness.closed(c), Some(Cause::KeepAlive));
+    assert_eq!(harness.closed(c), Some(ConnectionEndCause::KeepAlive));
 }
 
 /// [MQTT-3.1.2-22]: packets of the client may wait to be read, so that its silence does not count.
@@ -156,13 +156,13 @@ fn the_keep_alive_pauses_while_the_client_is_not_read() {
     let silent = harness.connect(0, "silent", ConnectOptions { keep_alive: 10, ..V5 });
     harness.machines[0].driver.unread.push(c.conn);
     harness.wait(100_000);
-    assert_eq!((harness.closed(c), harness.closed(silent)), (None, Some(Cause::KeepAlive)));
+    assert_eq!((harness.closed(c), harness.closed(silent)), (None, Some(ConnectionEndCause::KeepAlive)));
     harness.machines[0].driver.unread.clear();
     harness.publish(c, "t", "was said meanwhile", 0);
     harness.wait(14_999);
     assert_eq!(harness.closed(c), None);
     harness.wait(2);
-    assert_eq!(harness.closed(c), Some(Cause::KeepAlive));
+    assert_eq!(harness.closed(c), Some(ConnectionEndCause::KeepAlive));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_session_moves_to_another_node_with_window_and_queue_in_order() {
     assert_eq!(harness.payloads(old), ["m0", "m1"]);
     let new = harness.connect(1, "x", PERSISTENT);
     assert_eq!(harness.got(old), ["DISCONNECT session_taken_over"]);
-    assert_eq!(harness.closed(old), Some(Cause::TakenOver));
+    assert_eq!(harness.closed(old), Some(ConnectionEndCause::TakenOver));
     assert_eq!(harness.got(new), ["CONNACK success present", "PUBLISH t m0 q1 dup", "PUBLISH t m1 q1 dup"]);
     // The old node still has its routes: both nodes get this message.
     harness.publish(p, "t", "m5", 1);
@@ -408,7 +408,7 @@ fn a_client_that_returns_to_the_old_node_during_a_handoff_gets_its_session_back(
     // The session has not settled on the other node yet.
     let back = harness.connect_only(0, "x", PERSISTENT);
     harness.wait(1000);
-    assert_eq!(harness.closed(away), Some(Cause::TakenOver));
+    assert_eq!(harness.closed(away), Some(ConnectionEndCause::TakenOver));
     assert_eq!(harness.got(back), ["CONNACK success present"]);
     harness.publish(back, "t", "here", 1);
     assert_eq!(harness.payloads(back), ["here"]);
@@ -470,7 +470,7 @@ fn a_new_session_begins_at_once_if_the_old_node_is_lost() {
     assert!(harness.got(new).is_empty());
     assert_eq!(harness.machines[1].driver.paused, [new.conn]);
     let m = &mut harness.machines[1];
-    m.shard.peer_masked(Destination::peer(0), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.handle_peer_down(Destination::peer(0), AbsenceReason::OutOfReach, Now(0), &mut m.driver);
     assert_eq!(harness.got(new), ["CONNACK success"]);
 }
 
@@ -484,7 +484,7 @@ fn a_connection_is_refused_if_the_old_node_does_not_answer_in_time() {
         let new = harness.connect(1, "x", options);
         harness.wait(15_000);
         assert_eq!(harness.got(new), ["CONNACK server_unavailable"]);
-        assert_eq!(harness.closed(new), Some(Cause::Refused(Reason::ServerUnavailable)));
+        assert_eq!(harness.closed(new), Some(ConnectionEndCause::Refused(Reason::ServerUnavailable)));
         assert_eq!(harness.machines[1].shard.gauges().sessions, 0);
     }
 }
@@ -499,7 +499,7 @@ fn a_session_stays_if_its_new_node_is_lost_before_it_has_settled() {
     harness.step_without_routes();
     harness.machines[1].up = false;
     let m = &mut harness.machines[0];
-    m.shard.peer_masked(Destination::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.handle_peer_down(Destination::peer(1), AbsenceReason::OutOfReach, Now(0), &mut m.driver);
     let back = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(back), ["CONNACK success present"]);
     harness.publish(back, "t", "still", 1);
@@ -519,7 +519,7 @@ fn the_older_of_two_connections_ends_after_a_network_split() {
     );
     harness.cut = false;
     harness.settle();
-    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(Cause::TakenOver), None));
+    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(ConnectionEndCause::TakenOver), None));
     harness.wait(60_000);
     assert_eq!(harness.machines[0].shard.gauges().sessions, 0);
     assert_eq!(harness.machines[1].shard.gauges().sessions, 1);
@@ -531,13 +531,13 @@ fn the_claims_of_a_peer_count_again_when_it_is_back() {
     harness.machines[1].driver.stamps = 100;
     let newer = harness.connect(1, "x", PERSISTENT);
     let m = &mut harness.machines[0];
-    m.shard.peer_masked(Destination::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.handle_peer_down(Destination::peer(1), AbsenceReason::OutOfReach, Now(0), &mut m.driver);
     harness.cut = true;
     let older = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(older), ["CONNACK success"]);
     let m = &mut harness.machines[0];
-    m.shard.peer_unmasked(Destination::peer(1), Now(0), &mut m.driver);
-    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(Cause::TakenOver), None));
+    m.shard.handle_peer_back(Destination::peer(1), Now(0), &mut m.driver);
+    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(ConnectionEndCause::TakenOver), None));
 }
 
 #[test]
@@ -554,7 +554,7 @@ fn a_client_that_returns_to_a_node_with_an_older_session_of_it_gets_its_last_one
     harness.subscribe(newer, "t", 1);
     harness.cut = false;
     harness.settle();
-    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(Cause::TakenOver), None));
+    assert_eq!((harness.closed(older), harness.closed(newer)), (Some(ConnectionEndCause::TakenOver), None));
     let back = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(back), ["CONNACK success present"]);
     let publisher = harness.connect(1, "p", V5);
@@ -570,13 +570,13 @@ fn an_operator_can_list_subscribe_and_end_clients() {
     harness.got(c);
     harness.subscribe(c, "$share/g/t", 1);
     let m = &mut harness.machines[0];
-    assert!(m.shard.subscribe_for("c", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
-    assert!(!m.shard.subscribe_for("nobody", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
+    assert!(m.shard.subscribe_for_client("c", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
+    assert!(!m.shard.subscribe_for_client("nobody", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
     let filters: Vec<_> = m.shard.client_subscriptions("c").unwrap().into_iter().map(|s| s.filter).collect();
     assert_eq!(filters, ["$share/g/t", "a/#"]);
     let info = m.shard.client("c").unwrap();
     assert_eq!((info.subscriptions, info.connected, info.expiry_interval), (2, true, 1000));
-    assert!(m.shard.unsubscribe_for("c", "a/#", &mut m.driver));
+    assert!(m.shard.unsubscribe_for_client("c", "a/#", &mut m.driver));
     assert!(m.shard.kick("c", Now(0), &mut m.driver) && !m.shard.kick("c", Now(0), &mut m.driver));
     assert_eq!(harness.got(c), ["DISCONNECT administrative_action"]);
     assert_eq!(harness.machines[0].shard.gauges().sessions, 0);
@@ -592,11 +592,11 @@ fn all_clients_are_told_when_the_node_stops_or_joins() {
     m.shard.drain(Now(0), &mut m.driver);
     assert_eq!(m.shard.gauges().connections, 0);
     assert_eq!(harness.got(c), ["DISCONNECT server_shutting_down"]);
-    assert!(harness.got(d).is_empty() && harness.closed(d) == Some(Cause::Stopping));
+    assert!(harness.got(d).is_empty() && harness.closed(d) == Some(ConnectionEndCause::Stopping));
     let m = &mut harness.machines[0];
     m.shard.wipe(Now(0), &mut m.driver);
     assert_eq!(m.shard.gauges().sessions, 0);
-    assert!(m.driver.tickets.iter().all(|(e, _)| *e == Extent::Node));
+    assert!(m.driver.tickets.iter().all(|(e, _)| *e == RouteSyncScope::Node));
 }
 
 #[test]
@@ -610,7 +610,7 @@ fn a_ban_also_ends_a_client_that_waits_for_its_session() {
     let m = &mut harness.machines[1];
     m.shard.ban(None, |client| client.client_id == "x" || client.client_id == "y", Now(0), &mut m.driver);
     assert_eq!(harness.got(waits), ["CONNACK banned"]);
-    assert_eq!(harness.closed(waits), Some(Cause::Refused(Reason::Banned)));
+    assert_eq!(harness.closed(waits), Some(ConnectionEndCause::Refused(Reason::Banned)));
     assert_eq!(harness.got(other), ["DISCONNECT administrative_action"]);
 }
 
@@ -640,11 +640,12 @@ fn the_client_with_the_most_kept_bytes_is_evicted_first() {
         harness.lose(c);
     }
     let m = &mut harness.machines[0];
-    assert!(m.shard.subscribe_for("more", "u", mqtt::QoS::AtLeastOnce, &mut m.driver));
+    assert!(m.shard.subscribe_for_client("more", "u", mqtt::QoS::AtLeastOnce, &mut m.driver));
     harness.publish(publisher, "t", "12345", 1);
     harness.publish(publisher, "u", "12345", 1);
     let m = &mut harness.machines[0];
-    let greediest: Vec<_> = m.shard.greediest(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
+    let greediest: Vec<_> =
+        m.shard.top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
     assert_eq!(greediest, ["more", "less"]);
     m.shard.evict("more", Now(0), &mut m.driver);
     assert!(m.shard.client("more").is_none() && m.shard.stats().overload_clients == 1);
@@ -673,7 +674,7 @@ fn a_qos_2_message_is_given_up_if_its_pubrel_does_not_come_in_time() {
 #[test]
 fn a_repeated_retained_qos_2_message_is_answered_when_it_is_on_disk() {
     let mut harness = Harness::new(1, 1);
-    harness.machines[0].driver.disk = Wait::Later;
+    harness.machines[0].driver.disk = Completion::Later;
     let mut c = harness.connect(0, "c", PERSISTENT);
     harness.publish_only(c, "t", "x", 2, true);
     let on_its_way = std::mem::take(&mut harness.machines[0].driver.stored);
@@ -852,7 +853,7 @@ fn a_client_that_returns_to_the_node_where_its_session_arrives_keeps_it() {
     let back = harness.connect(1, "x", PERSISTENT);
     harness.wait(1_000);
     assert_eq!(harness.got(back), ["CONNACK success present"]);
-    assert_eq!(harness.closed(begun), Some(Cause::Refused(Reason::Unspecified)));
+    assert_eq!(harness.closed(begun), Some(ConnectionEndCause::Refused(Reason::Unspecified)));
     let p = harness.connect(0, "p", V5);
     harness.publish(p, "t", "here", 1);
     assert_eq!(harness.payloads(back), ["here"]);
@@ -872,7 +873,7 @@ fn a_client_that_changes_quickly_between_two_nodes_keeps_its_session() {
     let last = harness.connect_only(1, "x", PERSISTENT);
     harness.settle();
     harness.wait(1_000);
-    assert_eq!(harness.closed(back), Some(Cause::TakenOver));
+    assert_eq!(harness.closed(back), Some(ConnectionEndCause::TakenOver));
     assert_eq!(harness.got(last), ["CONNACK success present"]);
     let p = harness.connect(0, "p", V5);
     harness.publish(p, "t", "here", 1);
@@ -990,7 +991,7 @@ fn the_subscriptions_of_a_moved_session_are_only_checked_when_its_client_has_con
     harness.wait(200);
     let m = &mut harness.machines[1];
     m.shard.permissions.set_rules(only_joe_has_t());
-    m.shard.recheck(Now(harness.now), &mut m.driver);
+    m.shard.recheck_subscriptions(Now(harness.now), &mut m.driver);
     let c = harness.connect(1, "x", joe);
     assert_eq!(harness.got(c), ["CONNACK success present"]);
     harness.publish(c, "t", "mine", 1);
@@ -1006,7 +1007,7 @@ fn subscriptions_are_checked_once_for_each_version_of_the_rules() {
     let m = &mut harness.machines[0];
     let asked = [(); 3].map(|()| {
         let asked = m.shard.stats().client_acl_allow;
-        m.shard.recheck(Now(0), &mut m.driver);
+        m.shard.recheck_subscriptions(Now(0), &mut m.driver);
         m.shard.stats().client_acl_allow - asked
     });
     assert_eq!(asked, [1, 0, 0]);

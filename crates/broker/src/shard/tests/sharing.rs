@@ -396,7 +396,7 @@ fn a_member_that_leaves_its_group_last_keeps_its_messages_until_it_ends() {
     let [busy, heir] = busy_member(&mut harness, PERSISTENT, 1, 1);
     harness.unsubscribe(heir, "$share/g/t/#");
     let m = &mut harness.machines[0];
-    assert!(m.shard.unsubscribe_for("busy0", "$share/g/t/#", &mut m.driver));
+    assert!(m.shard.unsubscribe_for_client("busy0", "$share/g/t/#", &mut m.driver));
     harness.lose(busy);
     harness.got(heir);
     harness.subscribe(heir, "$share/g/t/#", 1);

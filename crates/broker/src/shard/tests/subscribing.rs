@@ -2,7 +2,7 @@ use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{Now, Version};
 
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
-use crate::Wait;
+use crate::Completion;
 use crate::settings::Settings;
 
 #[test]
@@ -77,7 +77,7 @@ fn a_suback_waits_until_other_destinations_know_the_routes() {
     harness.got(d);
     let mut bytes = Vec::new();
     let filters = [mqtt::packet::SubscribeFilter { filter: "t", options: Default::default() }];
-    mqtt::packet::Subscribe::encode_for(Version::V5, 1, Default::default(), &filters, &mut bytes);
+    mqtt::packet::Subscribe::encode_with_filters(Version::V5, 1, Default::default(), &filters, &mut bytes);
     harness.send(c, &bytes);
     // The second subscriber changes no route, but has to wait for the one that is in flight.
     harness.send(d, &bytes);
@@ -86,7 +86,7 @@ fn a_suback_waits_until_other_destinations_know_the_routes() {
     assert_eq!((harness.got(c), harness.got(d)), (vec!["SUBACK 0".into()], vec!["SUBACK 0".into()]));
     harness.send(d, &bytes);
     assert_eq!(harness.got(d), ["SUBACK 0"]);
-    harness.machines[0].driver.routes = Wait::Over;
+    harness.machines[0].driver.routes = Completion::Over;
 }
 
 #[test]
@@ -100,7 +100,13 @@ fn a_suback_does_not_overtake_earlier_ones() {
         let options = SubscriptionOptions { qos: q(qos), ..Default::default() };
         let filters = [mqtt::packet::SubscribeFilter { filter, options }];
         let mut bytes = Vec::new();
-        mqtt::packet::Subscribe::encode_for(Version::V5, 1, Default::default(), &filters, &mut bytes);
+        mqtt::packet::Subscribe::encode_with_filters(
+            Version::V5,
+            1,
+            Default::default(),
+            &filters,
+            &mut bytes,
+        );
         harness.send(c, &bytes);
     }
     assert!(harness.got(c).is_empty());
@@ -231,7 +237,7 @@ fn a_subscription_gets_retained_messages_even_if_the_connection_ends_before_its_
     let c = harness.connect(0, "a0", PERSISTENT);
     let mut bytes = Vec::new();
     let filters = [mqtt::packet::SubscribeFilter { filter: "t", options: Default::default() }];
-    mqtt::packet::Subscribe::encode_for(Version::V5, 1, Default::default(), &filters, &mut bytes);
+    mqtt::packet::Subscribe::encode_with_filters(Version::V5, 1, Default::default(), &filters, &mut bytes);
     harness.send(c, &bytes);
     assert_eq!(harness.got(c), ["CONNACK success"]);
     harness.lose(c);
@@ -339,7 +345,7 @@ fn a_retained_message_is_acknowledged_when_it_is_on_disk() {
     let mut harness = Harness::new(1, 1);
     let p = harness.connect(0, "p", V5);
     harness.got(p);
-    harness.machines[0].driver.disk = Wait::Later;
+    harness.machines[0].driver.disk = Completion::Later;
     harness.publish_only(p, "t", "x", 1, true);
     assert!(harness.got(p).is_empty());
     harness.settle();
@@ -435,7 +441,7 @@ fn hostile_frames_are_counted_and_dropped() {
     let mut harness = Harness::new(2, 1);
     let m = &mut harness.machines[0];
     for bytes in [&[][..], &[1, 0], &[1; 40], b"\x01\0\0\0\0\0\0\0\0\0\0\0nonsense"] {
-        m.shard.forwarded(crate::routes::Destination::peer(1), bytes, &mut m.driver);
+        m.shard.receive_forwarded(crate::routes::Destination::peer(1), bytes, &mut m.driver);
         m.shard.receive_handoff(crate::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
     }
     assert_eq!(m.shard.stats().frames_bad, 8);

@@ -5,9 +5,9 @@ use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::replicated::Notices;
-use crate::replicated::notice::{Mode, Notice};
+use crate::replicated::notice::{Notice, ReplicaMode};
 use crate::routes::{Change, Destination};
-use crate::{Cause, Ticket, Wait};
+use crate::{Completion, ConnectionEndCause, Ticket};
 
 const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSISTENT };
 
@@ -18,7 +18,7 @@ fn publisher(options: ConnectOptions<'_>) -> (Harness, Conn) {
     let p = harness.connect(0, "p", options);
     harness.got(p);
     let m = &mut harness.machines[0];
-    (m.driver.disk, m.shard.outbox.mode) = (Wait::Later, Mode::Ready);
+    (m.driver.disk, m.shard.outbox.mode) = (Completion::Later, ReplicaMode::Ready);
     m.driver.interest.apply(&Change::Add { destination: Destination::LOG, filter: "logged".into() });
     (harness, p)
 }
@@ -31,7 +31,7 @@ fn retain(harness: &mut Harness, p: Conn, topic: &str, qos: u8) -> Ticket {
 
 fn release(harness: &mut Harness, ticket: Ticket, reason: Reason) {
     let m = &mut harness.machines[0];
-    m.shard.release(ticket, reason, Now(0), &mut m.driver);
+    m.shard.release_hold(ticket, reason, Now(0), &mut m.driver);
 }
 
 fn confirm(harness: &mut Harness) {
@@ -50,7 +50,7 @@ fn an_acknowledgement_waits_for_disk_quorum_and_a_further_hold_in_any_order() {
     for quorum_at in 0..3 {
         let (mut harness, p) = publisher(V5);
         let ticket = retain(&mut harness, p, "logged", 1);
-        harness.machines[0].shard.tickets().hold(Some(ticket));
+        harness.machines[0].shard.tickets().add_hold(Some(ticket));
         for step in 0..3 {
             assert!(harness.got(p).is_empty());
             if step == quorum_at {
@@ -110,7 +110,7 @@ fn a_qos_2_message_that_missed_its_quorum_is_new_to_the_next_connection() {
     let (mut harness, p) = publisher(OLD);
     harness.publish_only(p, "logged", "x", 2, false);
     miss_quorum(&mut harness);
-    assert_eq!(harness.closed(p), Some(Cause::NoQuorum));
+    assert_eq!(harness.closed(p), Some(ConnectionEndCause::NoQuorum));
     let p = harness.connect(0, "p", OLD);
     harness.publish_only(p, "logged", "x", 2, false);
     assert_eq!(harness.got(p), ["CONNACK success present"]);

@@ -5,16 +5,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::retained::{Retained, Search};
+use broker::retained::{Retained, RetainedSearch};
 use broker::routes::{Change, Destination, Interest};
-use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait};
+use broker::{
+    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket,
+};
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message};
 
 pub struct Driver {
     pub interest: Interest,
     pub(super) outs: BTreeMap<ConnId, OutputBuffer>,
-    pub(super) closed: Vec<(ConnId, Cause)>,
+    pub(super) closed: Vec<(ConnId, ConnectionEndCause)>,
     /// Frames and handoff messages for other destinations.
     pub frames: Vec<(Destination, Vec<u8>)>,
     pub handoffs: Vec<(Destination, Vec<u8>)>,
@@ -63,7 +65,7 @@ impl Effects for Driver {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         self.outs.entry(conn).or_default()
     }
-    fn close(&mut self, conn: ConnId, cause: Cause) {
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         assert!(!self.closed.iter().any(|(c, _)| *c == conn), "a connection is closed once");
         self.closed.push((conn, cause));
     }
@@ -81,19 +83,19 @@ impl Effects for Driver {
             InterestChange::Persistent(key, on) => Change::Persistent { destination, key: key.into(), on },
         });
     }
-    fn routes(&mut self, _: Extent, ticket: Ticket) -> Wait {
+    fn await_route_sync(&mut self, _: RouteSyncScope, ticket: Ticket) -> Completion {
         if !self.has_sibling {
-            return Wait::Over;
+            return Completion::Over;
         }
         self.tickets.push(ticket);
-        Wait::Later
+        Completion::Later
     }
     fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
-    fn ask_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+    fn request_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         self.exclusive_requests.push((ticket, filters.len()));
     }
-    fn give_back(&mut self, _: &str, _: Ticket) {}
-    fn stamp(&mut self) -> Stamp {
+    fn release_exclusive(&mut self, _: &str, _: Ticket) {}
+    fn next_stamp(&mut self) -> Stamp {
         let mut node = self.node.borrow_mut();
         node.stamps += 1;
         Stamp { time: (node.now << 16) + node.stamps, node: 1 }
@@ -101,10 +103,10 @@ impl Effects for Driver {
     fn send_handoff(&mut self, peer: Destination, _: &str, bytes: &[u8]) {
         self.handoffs.push((peer, bytes.to_vec()));
     }
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, _: Ticket) -> (Wait, Option<Stamp>) {
-        let stamp = at.unwrap_or_else(|| self.stamp());
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
+        let stamp = at.unwrap_or_else(|| self.next_stamp());
         self.node.borrow_mut().retained.put(message, stamp);
-        (Wait::Over, Some(stamp))
+        (Completion::Over, Some(stamp))
     }
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
         self.node.borrow().retained.stamp(topic)
@@ -112,9 +114,9 @@ impl Effects for Driver {
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
         self.node.borrow_mut().retained.put(message, stamp);
     }
-    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         let node = self.node.borrow();
         node.retained.matches(search, node.now, into)
     }
-    fn event(&mut self, _: Event<'_>) {}
+    fn report_event(&mut self, _: Event<'_>) {}
 }

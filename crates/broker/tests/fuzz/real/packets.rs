@@ -73,9 +73,9 @@ pub(super) fn encoded(op: &Op, version: Version, payload: &str) -> Vec<u8> {
                 retain_handling,
             };
             let filters = [SubscribeFilter { filter, options }];
-            Subscribe::encode_for(version, 7, Properties::trusted(&list), &filters, &mut bytes);
+            Subscribe::encode_with_filters(version, 7, Properties::trusted(&list), &filters, &mut bytes);
         }
-        Op::Unsubscribe { filter, .. } => Unsubscribe::encode_for(version, 7, &[filter], &mut bytes),
+        Op::Unsubscribe { filter, .. } => Unsubscribe::encode_with_filters(version, 7, &[filter], &mut bytes),
         Op::Publish { topic, packet_id, options, .. } => {
             let alias = (options.alias > 0).then_some(Property::TopicAlias(options.alias));
             let list = list(&[options.expiry.map(Property::MessageExpiry), alias]);

@@ -1,14 +1,14 @@
 use super::*;
 
-fn local(name: &str, byte: u8, cookies: &[&str]) -> Local {
-    Local {
+fn local(name: &str, byte: u8, cookies: &[&str]) -> HandshakeIdentity {
+    HandshakeIdentity {
         id: NodeId([byte; 16]),
         name: NodeName::parse(name).expect("a name"),
         incarnation: u64::from(byte),
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: cookies.iter().map(|c| c.as_bytes().to_vec()).collect(),
         capabilities: 7,
-        standing: Standing::default(),
+        standing: RankFactors::default(),
     }
 }
 
@@ -17,10 +17,17 @@ fn name(text: &str) -> NodeName {
 }
 
 /// Runs both sides against each other, `step` bytes at a time.
-fn run(a: Local, b: Local, dialled_name: &str, step: usize) -> (Progress, Progress) {
+fn run(a: HandshakeIdentity, b: HandshakeIdentity, dialled_name: &str, step: usize) -> (Progress, Progress) {
     let mut to_b = Vec::new();
     let mut to_a = Vec::new();
-    let mut a = Handshake::dial(a, name(dialled_name), Purpose::Data(3), [1; 32], Now::default(), &mut to_b);
+    let mut a = Handshake::dial(
+        a,
+        name(dialled_name),
+        ConnectionPurpose::Data(3),
+        [1; 32],
+        Now::default(),
+        &mut to_b,
+    );
     let mut b = Handshake::accept(b, [2; 32], Now::default());
     let (mut seen_a, mut seen_b) = (Progress::More, Progress::More);
     while !to_a.is_empty() || !to_b.is_empty() {
@@ -46,7 +53,10 @@ fn both_sides_identify_each_other_for_any_size_of_reads() {
             panic!("not done")
         };
         assert_eq!((b_seen.name.as_str(), b_seen.id), ("b@h", NodeId([2; 16])));
-        assert_eq!((a_seen.name.as_str(), a_seen.incarnation, a_seen.purpose), ("a@h", 1, Purpose::Data(3)));
+        assert_eq!(
+            (a_seen.name.as_str(), a_seen.incarnation, a_seen.purpose),
+            ("a@h", 1, ConnectionPurpose::Data(3))
+        );
         assert!(!a_seen.by_further_cookie);
     }
 }
@@ -83,11 +93,17 @@ fn a_proof_is_invalid_on_another_tls_channel() {
     for (theirs, fits) in [("channel", true), ("other channel", false)] {
         let (mut sent, mut answer) = (Vec::new(), Vec::new());
         let now = Now::default();
-        let mut dialler =
-            Handshake::dial(local("a@h", 1, &["s"]), name("b@h"), Purpose::Control, [1; 32], now, &mut sent);
+        let mut dialler = Handshake::dial(
+            local("a@h", 1, &["s"]),
+            name("b@h"),
+            ConnectionPurpose::Control,
+            [1; 32],
+            now,
+            &mut sent,
+        );
         let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
-        dialler.bind(b"channel");
-        acceptor.bind(theirs.as_bytes());
+        dialler.bind_to_tls_channel(b"channel");
+        acceptor.bind_to_tls_channel(theirs.as_bytes());
         acceptor.receive(&sent, &mut answer);
         sent.clear();
         dialler.receive(&answer, &mut sent);
@@ -101,8 +117,14 @@ fn a_proof_is_invalid_on_another_tls_channel() {
 fn a_probe_learns_the_name_of_the_node_that_answers() {
     let (mut sent, mut answer) = (Vec::new(), Vec::new());
     let now = Now::default();
-    let mut dialler =
-        Handshake::dial(local("a@h", 1, &["s"]), name("c@h"), Purpose::Probe, [1; 32], now, &mut sent);
+    let mut dialler = Handshake::dial(
+        local("a@h", 1, &["s"]),
+        name("c@h"),
+        ConnectionPurpose::Probe,
+        [1; 32],
+        now,
+        &mut sent,
+    );
     let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
     acceptor.receive(&sent, &mut answer);
     sent.clear();
@@ -119,7 +141,7 @@ fn reflected_and_replayed_proofs_are_refused() {
     let mut dialler = Handshake::dial(
         local("a@h", 1, &["s"]),
         name("b@h"),
-        Purpose::Control,
+        ConnectionPurpose::Control,
         [1; 32],
         Now::default(),
         &mut sent,
@@ -138,7 +160,7 @@ fn reflected_and_replayed_proofs_are_refused() {
     let mut dialler = Handshake::dial(
         local("a@h", 1, &["s"]),
         name("b@h"),
-        Purpose::Control,
+        ConnectionPurpose::Control,
         [1; 32],
         Now::default(),
         &mut to,
@@ -175,7 +197,7 @@ fn any_altered_byte_fails_the_handshake() {
     let mut dialler = Handshake::dial(
         local("a@h", 1, &["s"]),
         name("b@h"),
-        Purpose::Control,
+        ConnectionPurpose::Control,
         [1; 32],
         Now::default(),
         &mut sent,
@@ -202,7 +224,7 @@ fn bytes_after_the_handshake_are_left_to_the_lane() {
     let mut dialler = Handshake::dial(
         local("a@h", 1, &["s"]),
         name("b@h"),
-        Purpose::Control,
+        ConnectionPurpose::Control,
         [1; 32],
         Now::default(),
         &mut sent,

@@ -1,5 +1,5 @@
-//! The outgoing frames of a lane. Small ones are copied into chunks, and a large one may end with bytes that it shares. A position
-//! counts all bytes that the queue has ever had. Old frames go without a move of the others.
+//! The outgoing frames of a lane. Small frames are copied into chunks, and a large frame may end with shared bytes. A
+//! position counts all bytes that the queue has ever had. Old frames are removed without moving the others.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,21 +14,21 @@ const CHUNK_BYTES: usize = 128 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct FrameQueue {
     closed: VecDeque<Chunk>,
-    /// The last chunk. It has no tail.
+    /// The last chunk, to which new frames are appended. It has no shared tail.
     open: Chunk,
 }
 
-/// Whole frames.
+/// A buffer of whole frames.
 #[derive(Debug, Default)]
 struct Chunk {
     start: u64,
     bytes: Vec<u8>,
-    /// The rest of the last frame.
+    /// The rest of the last frame, shared instead of copied.
     tail: Bytes,
 }
 
 impl FrameQueue {
-    /// The position behind the last frame.
+    /// The position after the last frame.
     pub fn end(&self) -> u64 {
         self.open.start + self.open.bytes.len() as u64
     }
@@ -43,7 +43,7 @@ impl FrameQueue {
         &mut self.open.bytes
     }
 
-    /// Ends the last frame with `tail`.
+    /// Ends the last frame with the shared bytes `tail`, and begins a new chunk.
     pub fn close_chunk(&mut self, tail: Bytes) {
         let next = Chunk { start: self.end() + tail.len() as u64, ..Chunk::default() };
         self.closed.push_back(Chunk { tail, ..std::mem::replace(&mut self.open, next) });
@@ -51,12 +51,12 @@ impl FrameQueue {
 
     /// The end of the frame that begins at `at`.
     #[inline]
-    pub fn end_of(&self, at: u64) -> u64 {
-        let chunk = if at >= self.open.start { &self.open } else { &self.closed[self.index_of(at)] };
+    pub fn frame_end(&self, at: u64) -> u64 {
+        let chunk = if at >= self.open.start { &self.open } else { &self.closed[self.chunk_index_at(at)] };
         Reader(chunk.bytes_from(at)).u32().map_or(at, |length| at + 4 + u64::from(length))
     }
 
-    /// The bytes of a range. No piece is empty.
+    /// The bytes in a range of positions, as non-empty slices.
     pub fn pieces(&self, Range { start, end }: Range<u64>) -> impl Iterator<Item = &[u8]> {
         let chunks = self.chunks_from(start).take_while(move |chunk| chunk.start < end);
         let all = chunks.flat_map(|chunk| {
@@ -97,12 +97,12 @@ impl FrameQueue {
         self.chunks_from(0).map(|chunk| chunk.bytes.capacity()).sum()
     }
 
-    fn index_of(&self, at: u64) -> usize {
+    fn chunk_index_at(&self, at: u64) -> usize {
         self.closed.partition_point(|chunk| chunk.end() <= at)
     }
 
     fn chunks_from(&self, at: u64) -> impl Iterator<Item = &Chunk> {
-        self.closed.range(self.index_of(at)..).chain([&self.open])
+        self.closed.range(self.chunk_index_at(at)..).chain([&self.open])
     }
 }
 

@@ -6,14 +6,14 @@ use super::*;
 #[derive(Default)]
 struct Seen {
     frames: Vec<(u8, Vec<u8>)>,
-    resumed: Vec<Resumed>,
+    resumed: Vec<ResumeInfo>,
 }
 
-impl Sink for Seen {
+impl FrameSink for Seen {
     fn frame(&mut self, kind: u8, body: &[u8]) {
         self.frames.push((kind, body.to_vec()));
     }
-    fn resumed(&mut self, resumed: Resumed) {
+    fn resumed(&mut self, resumed: ResumeInfo) {
         self.resumed.push(resumed);
     }
 }
@@ -50,7 +50,7 @@ impl Pair {
         let now = Now::new(now, 0);
         self.a.expire(now);
         self.b.expire(now);
-        let ab = self.a.pieces().flatten().take(most).copied().collect::<Vec<_>>();
+        let ab = self.a.pieces_to_write().flatten().take(most).copied().collect::<Vec<_>>();
         assert_eq!(self.a.has_output(), !self.a.to_write().is_empty());
         self.a.wrote(ab.len());
         self.b.receive(&ab, now, &mut self.at_b).expect("sound");
@@ -173,7 +173,7 @@ fn frames_for_a_replaced_process_are_dropped_and_counted() {
     pair.connect();
     pair.a.push(16, b"also, it may be").expect("capacity");
     pair.settle();
-    assert_eq!(pair.at_a.resumed.last(), Some(&Resumed { fresh: true, lost: 2 }));
+    assert_eq!(pair.at_a.resumed.last(), Some(&ResumeInfo { fresh: true, lost: 2 }));
     pair.a.push(16, b"to the new one").expect("capacity");
     pair.settle();
     assert_eq!(pair.at_b.frames, [(16, b"to the new one".to_vec())]);
@@ -183,18 +183,18 @@ fn frames_for_a_replaced_process_are_dropped_and_counted() {
 #[test]
 fn frames_pushed_for_a_new_process_before_it_connects_reach_it() {
     let mut pair = Pair::new(Limits::default());
-    assert_eq!(pair.a.renew(7), Ordering::Greater);
+    assert_eq!(pair.a.update_peer_incarnation(7), Ordering::Greater);
     pair.connect();
     pair.settle();
     pair.disconnect();
     pair.a.push(16, b"to the old one").expect("capacity");
     pair.b = Lane::new(3, Limits::default());
-    assert_eq!(pair.a.renew(8), Ordering::Greater);
+    assert_eq!(pair.a.update_peer_incarnation(8), Ordering::Greater);
     pair.a.push(16, b"to the new one").expect("capacity");
     pair.connect();
     pair.settle();
-    assert_eq!(pair.a.renew(8), Ordering::Equal, "the incarnation is the known one");
-    assert_eq!(pair.a.renew(7), Ordering::Less, "a late report of the old incarnation");
+    assert_eq!(pair.a.update_peer_incarnation(8), Ordering::Equal, "the incarnation is the known one");
+    assert_eq!(pair.a.update_peer_incarnation(7), Ordering::Less, "a late report of the old incarnation");
     pair.a.push(16, b"and more").expect("capacity");
     pair.settle();
     assert_eq!(pair.at_b.frames, [(16, b"to the new one".to_vec()), (16, b"and more".to_vec())]);
@@ -225,9 +225,9 @@ fn a_full_lane_refuses_frames_and_counts_them() {
     let mut lane = Lane::new(1, Limits { buffer_bytes_max: 100, frame_bytes_max: 1_000 });
     lane.push(16, &[0; 70]).expect("capacity");
     lane.push(16, &[0; 500]).expect("a quarter is free");
-    assert_eq!(lane.push(16, &[0; 1]), Err(Full));
+    assert_eq!(lane.push(16, &[0; 1]), Err(LaneFull));
     assert_eq!(lane.stats().refused, 1);
-    assert_eq!(Lane::new(1, Limits::default()).push(16, &vec![0; 17 << 20]), Err(Full));
+    assert_eq!(Lane::new(1, Limits::default()).push(16, &vec![0; 17 << 20]), Err(LaneFull));
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn a_peer_that_never_reads_does_not_make_buffers_grow() {
     let backlog = pair.b.backlog();
     let mut stream = Vec::new();
     for _ in 0..1_000 {
-        header(&mut stream, 16, 1_000);
+        write_header(&mut stream, 16, 1_000);
         stream.resize(stream.len() + 1_000, 0);
     }
     for now in 0..100 {
@@ -291,7 +291,7 @@ fn a_peer_that_never_reads_does_not_make_buffers_grow() {
         let some = pair.b.to_write().len().min(3);
         pair.b.wrote(if now == 50 { some } else { 0 });
         assert_eq!(pair.b.backlog(), backlog);
-        assert!(pair.b.ack.len() <= HEADER + 8 && pair.b.unfinished() == 0);
+        assert!(pair.b.ack.len() <= HEADER + 8 && pair.b.partial_frame_bytes() == 0);
     }
     assert_eq!(pair.at_b.frames.len(), 100_000);
 }
@@ -338,7 +338,7 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
             pair.a.push(16, &[1; 10]).expect("capacity");
         }
         pair.step(bytes, 1);
-        assert_eq!(pair.a.renew(1), Ordering::Greater);
+        assert_eq!(pair.a.update_peer_incarnation(1), Ordering::Greater);
         pair.a.push(16, b"for the new one").expect("capacity");
         pair.b = Lane::new(3, Limits::default());
         pair.at_b = Seen::default();
@@ -379,7 +379,7 @@ fn a_shared_tail_is_written_from_its_buffer_and_held_until_it_is_acknowledged() 
     pair.a.push(16, b"before").expect("capacity");
     pair.a.push_shared(17, b"head", tail.clone()).expect("capacity");
     pair.a.push(18, b"behind").expect("capacity");
-    assert!(pair.a.pieces().any(|piece| std::ptr::eq(piece, &*tail)));
+    assert!(pair.a.pieces_to_write().any(|piece| std::ptr::eq(piece, &*tail)));
     while pair.step(100, 0) {}
     let kept: [(u8, [&[u8]; 2]); 3] =
         [(16, [b"before", b""]), (17, [b"head", &tail]), (18, [b"behind", b""])];

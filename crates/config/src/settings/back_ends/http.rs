@@ -74,14 +74,14 @@ pub(crate) fn rows() -> Vec<Row> {
 /// A request to a web service.
 #[derive(Debug, Clone)]
 pub struct HttpRequest {
-    /// Key of the URL, for messages.
+    /// The key of the URL setting, for error messages.
     pub key: String,
-    /// It begins with `http://` or `https://`, and may have credentials or a key in it.
+    /// The URL, which begins with `http://` or `https://`. It may contain credentials or an API key.
     pub url: Secret,
     pub is_post: bool,
-    /// Names in lower case.
+    /// The request headers, with names in lower case.
     pub headers: Vec<(String, Secret)>,
-    /// Names with values or placeholders.
+    /// The request parameters. Each value is fixed text or a placeholder.
     pub params: Vec<(String, Secret)>,
 }
 
@@ -91,24 +91,24 @@ fn time_limit(setting: &Setting) -> Duration {
     limit
 }
 
-/// Returns `None` if the request has no URL.
+/// Reads the settings of one HTTP request. Returns `None` if no URL is set.
 fn request([url, method, fields, pairs]: &[Setting; 4]) -> Option<HttpRequest> {
-    let is_post = !method.is("get");
+    let is_post = !method.has_value("get");
     let (headers, params) = (headers(fields, is_post), params(pairs));
     url.text()?;
     Some(HttpRequest { key: url.key.clone(), url: Secret::new(http_url(url)), is_post, headers, params })
 }
 
-/// Headers that the client of the node sets itself.
+/// Headers that the node's HTTP client sets itself, and that users may not configure.
 const OWN_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
 
 fn headers(fields: &Setting, is_post: bool) -> Vec<(String, Secret)> {
     let mut headers = Vec::new();
-    for (field, setting) in fields.each() {
+    for (field, setting) in fields.instances() {
         let name = field.to_ascii_lowercase().replacen('_', "-", 1);
         let value = secret(&setting);
         if OWN_HEADERS.contains(&name.as_str()) {
-            setting.invalid("is set by the node");
+            setting.report_invalid("is set by the node");
         } else if name != "content-type" {
             headers.push((name, value));
         } else if is_post {
@@ -127,7 +127,7 @@ fn params(setting: &Setting) -> Vec<(String, Secret)> {
     for pair in string(setting).split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         match pair.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty()) {
             Some((name, value)) => params.push((name.to_owned(), Secret::new(value.to_owned()))),
-            None => setting.invalid("must be a list of NAME=VALUE, separated by commas"),
+            None => setting.report_invalid("must be a list of NAME=VALUE, separated by commas"),
         }
     }
     params

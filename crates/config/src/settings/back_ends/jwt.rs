@@ -52,12 +52,15 @@ fn key_set([url, refresh]: &[Setting; 2]) -> Option<(Secret, Duration)> {
 }
 
 fn from_username(setting: &Setting) -> bool {
-    setting.require(setting.is("password") || setting.is("username"), "must be password or username");
-    setting.is("username")
+    setting.require(
+        setting.has_value("password") || setting.has_value("username"),
+        "must be password or username",
+    );
+    setting.has_value("username")
 }
 
 fn claims([on, claims]: &[Setting; 2]) -> Vec<(String, String)> {
-    let checked = claims.each().into_iter().filter(|_| flag(on));
+    let checked = claims.instances().into_iter().filter(|_| flag(on));
     checked.map(|(name, text)| (name.replace("\\.", "."), string(&text))).collect()
 }
 

@@ -70,12 +70,12 @@ settings! {
     }
 }
 
-/// A condition for the entry of a client: the attribute `key` has this value. Both may have the placeholders of the base.
+/// An LDAP search condition: the attribute `key` must have `value`. Both may contain the same placeholders as the base DN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LdapFilter {
     pub key: String,
     pub value: String,
-    /// The conditions before this one need not hold if this one does.
+    /// Whether this condition is joined to the previous conditions with OR instead of AND.
     pub is_alternative: bool,
 }
 
@@ -88,23 +88,23 @@ fn tls([on, cert, key, ca, verify, name]: &[Setting; 6]) -> Option<BackEndTls> {
     flag(on).then_some(BackEndTls::read([ca, cert, key, verify, name]))
 }
 
-/// Reads the conditions for an entry. Their numbers are sorted as texts, as 4.4 does: 10 comes before 2.
+/// Reads the LDAP search conditions. As in 4.4, their numbers are sorted as strings: 10 comes before 2.
 fn filters([class, keys, values, operators]: &[Setting; 4]) -> Vec<LdapFilter> {
-    let mut keys = keys.each();
+    let mut keys = keys.instances();
     keys.sort_by_key(|(number, _)| *number);
     let (mut filters, mut is_alternative) = (Vec::new(), false);
     for (index, (number, key)) in keys.iter().enumerate() {
-        let (value, operator) = (values.with(number), operators.with(number));
+        let (value, operator) = (values.instance(number), operators.instance(number));
         if index + 1 == keys.len() {
             operator.require(operator.written.is_none(), "must not be set: no filter follows");
         } else {
             operator.require(operator.written.is_some(), "must be set: a filter follows");
         }
         match [key, &value].into_iter().find(|it| it.written.is_none()) {
-            Some(missing) => missing.invalid("must be set"),
+            Some(missing) => missing.report_invalid("must be set"),
             None => filters.push(LdapFilter { key: string(key), value: string(&value), is_alternative }),
         }
-        is_alternative = operator.is("or");
+        is_alternative = operator.has_value("or");
     }
     if filters.is_empty() {
         filters.push(LdapFilter { key: "objectClass".into(), value: string(class), is_alternative: false });

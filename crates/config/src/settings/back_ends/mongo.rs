@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, hash_form, time_limit};
+use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
 use crate::reader::{Setting, flag, list, number, optional, secret, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
@@ -57,7 +57,7 @@ settings! {
             "auth.mongo.ssl_opts.cacertfile": Text;
         };
         /// `slave_ok`: secondary servers of a replica set are asked first.
-        prefers_secondary: bool = |it| it.is("slave_ok"), ["auth.mongo.r_mode": OneOf["master", "slave_ok", "undef"] = "undef"];
+        prefers_secondary: bool = |it| it.has_value("slave_ok"), ["auth.mongo.r_mode": OneOf["master", "slave_ok", "undef"] = "undef"];
         /// Time for an answer. Without a line: 5 seconds.
         answer_limit: Duration = time_limit, ["auth.mongo.query_timeout": Text];
         auth: MongoQuery = query, {
@@ -71,7 +71,7 @@ settings! {
         /// Field with the password hash, or `password,salt` for two fields.
         password_fields: Vec<String> = list, ["auth.mongo.auth_query.password_field": Text = "password"];
         /// Form of the stored passwords, as in `auth.redis.password_hash`.
-        password_hash: String = |it| hash_form(it, "sha256"), ["auth.mongo.auth_query.password_hash": Text];
+        password_hash: String = |it| password_hash_scheme(it, "sha256"), ["auth.mongo.auth_query.password_hash": Text];
         superuser: MongoQuery = query, {
             /// Collection with the superusers.
             "auth.mongo.super_query.collection": Text = "mqtt_user";
@@ -99,7 +99,7 @@ pub(crate) fn rows() -> Vec<Row> {
 /// The servers, or the DNS name that lists them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MongoServers {
-    /// One server, also if it belongs to a replica set.
+    /// A direct connection to one server, even if that server belongs to a replica set.
     Single(ServerAddress),
     /// Some servers of a replica set, or routers of a sharded cluster.
     Several(Vec<ServerAddress>),
@@ -107,11 +107,11 @@ pub enum MongoServers {
     SrvRecord(String),
 }
 
-/// A search for documents. Without selectors it is not made.
+/// A query for MongoDB documents. A query without selectors is not sent.
 #[derive(Debug, Clone)]
 pub struct MongoQuery {
     pub collection: String,
-    /// A document must fit one of them.
+    /// The alternative conditions. A document must match at least one of them.
     pub selectors: Vec<MongoSelector>,
 }
 
@@ -146,14 +146,14 @@ fn query([collection, only]: &[Setting; 2]) -> MongoQuery {
 }
 
 fn acl_query([collection, first, more]: &[Setting; 3]) -> MongoQuery {
-    let more = more.each().into_iter().filter_map(|(_, it)| selector(&it));
+    let more = more.instances().into_iter().filter_map(|(_, it)| selector(&it));
     MongoQuery {
         collection: string(collection),
         selectors: selector(first).into_iter().chain(more).collect(),
     }
 }
 
-/// Reads `field=%u, field2=%c`. Like in 4.4, a part without `=` is the user name.
+/// Parses `field=%u, field2=%c`. As in 4.4, a part without `=` means `username=%u`.
 fn selector(setting: &Setting) -> Option<MongoSelector> {
     let parts = setting.text()?.split(',').filter(|part| !part.trim().is_empty());
     let pairs = parts.map(|part| part.split_once('=').unwrap_or(("username", "%u")));

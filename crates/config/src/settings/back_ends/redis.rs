@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, hash_form, time_limit};
+use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
 use crate::reader::{Setting, flag, nonempty_secret, number, optional, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
@@ -53,7 +53,7 @@ settings! {
         connect_timeout: Duration = time_limit, ["auth.redis.connect_timeout": Duration = "5s"];
         /// Form of the stored passwords: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`; `salt,` in front or `,salt` behind it if
         /// there is one; or `pbkdf2,MAC,ROUNDS,BYTES`.
-        password_hash: String = |it| hash_form(it, "plain"), ["auth.redis.password_hash": Text];
+        password_hash: String = |it| password_hash_scheme(it, "plain"), ["auth.redis.password_hash": Text];
         commands: RedisCommands = RedisCommands::read(reader);
     }
 
@@ -75,11 +75,11 @@ pub(crate) fn rows() -> Vec<Row> {
     [RedisBackEnd::rows(), RedisCommands::rows(), IGNORED.to_vec()].concat()
 }
 
-/// Arrangement of the servers (`auth.redis.type`).
+/// The topology of the Redis servers (`auth.redis.type`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RedisServers {
     Single,
-    /// The addresses are those of sentinels; the text is their name of the master.
+    /// The addresses belong to Redis sentinels. The string is the master's name as the sentinels know it.
     Sentinel(String),
     Cluster,
 }
@@ -99,7 +99,7 @@ fn tls([on, ca, cert, key, verify, name, old_ca, old_cert, old_key]: &[Setting; 
     flag(on).then_some(BackEndTls::read([ca.or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]))
 }
 
-/// Cuts a command into words. Names are filled in later, so a blank in a name does not make two words of it.
+/// Splits a command into words. Placeholders are filled in later, so a space in a client's name cannot add a word.
 fn command(setting: &Setting) -> Vec<String> {
     string(setting).split_whitespace().map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! Addresses, TLS and time limits, which the servers of all back ends have.
+//! Settings that the servers of all back ends share: addresses, TLS and time limits.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::reader::{Setting, flag, list, optional, path, string};
 use crate::value;
 
-/// Address of a server. Its name is looked up for each connection.
+/// Address of a server. The host name is resolved again for each new connection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ServerAddress {
     /// A name or an IP address, without brackets.
@@ -35,24 +35,24 @@ impl std::fmt::Display for ServerAddress {
     }
 }
 
-/// TLS to a back end.
+/// The TLS settings for connections to a back end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BackEndTls {
-    /// Certificates of the authorities that are believed. Without a file those of the system are.
+    /// The file of trusted CA certificates. Without it, the system's CA certificates are trusted.
     pub cacertfile: Option<PathBuf>,
-    /// Certificate of the node, and its key.
+    /// The node's client certificate. `keyfile` holds its private key.
     pub certfile: Option<PathBuf>,
     pub keyfile: Option<PathBuf>,
-    /// The server's certificate is checked.
+    /// Whether the server's certificate is verified.
     pub verify: bool,
-    /// The name that the certificate must have; `None`: that of the server's address.
+    /// The name that the server's certificate must have; `None` means the host of the server's address.
     pub server_name_indication: Option<String>,
 }
 
 impl BackEndTls {
     pub(crate) fn read([cacertfile, certfile, keyfile, verify, name]: [&Setting; 5]) -> Self {
         let [cacertfile, certfile, keyfile] = [cacertfile, certfile, keyfile].map(optional(path));
-        let verify = flag(verify) || verify.is("verify_peer");
+        let verify = flag(verify) || verify.has_value("verify_peer");
         Self { cacertfile, certfile, keyfile, verify, server_name_indication: optional(string)(name) }
     }
 }
@@ -66,15 +66,15 @@ pub(super) fn addresses(setting: &Setting, default_port: u16) -> Vec<ServerAddre
     addresses
 }
 
-/// Reads a time limit. Without a line or a default it is five seconds.
+/// Reads a time limit. If the setting is not set and has no default, the limit is five seconds.
 pub(super) fn time_limit(setting: &Setting) -> Duration {
     let limit = value::duration(setting.text().unwrap_or("5s")).unwrap_or_default();
     setting.require(!limit.is_zero(), "must be a time such as 5s");
     limit
 }
 
-/// Reads the form of the stored passwords, with the words of 4.4.
-pub(super) fn hash_form(setting: &Setting, example: &str) -> String {
+/// Reads the hash scheme of the stored passwords, in the syntax of EMQ X 4.4.
+pub(super) fn password_hash_scheme(setting: &Setting, example: &str) -> String {
     setting.require(setting.text().is_some(), &format!("must be set, for example to {example}"));
     string(setting)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, hash_form, time_limit};
+use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
 use crate::reader::{Reader, Setting, flag, nonempty_secret, number, optional, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
@@ -74,7 +74,7 @@ settings! {
         ];
         /// Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or
         /// `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`.
-        password_hash: String = |it| hash_form(it, "sha256"), ["auth.{mysql,pgsql}.password_hash": Text];
+        password_hash: String = |it| password_hash_scheme(it, "sha256"), ["auth.{mysql,pgsql}.password_hash": Text];
         /// Query that returns the integer 1 for a superuser, who may do everything.
         super_query: Option<String> = optional(string), [
             "auth.mysql.super_query": Text;
@@ -92,19 +92,19 @@ pub(crate) fn rows() -> Vec<Row> {
 }
 
 pub(super) fn mysql(reader: &Reader) -> SqlBackEnd {
-    SqlBackEnd::read(&reader.under(&["auth", "mysql"]), 3306)
+    SqlBackEnd::read(&reader.with_scope(&["auth", "mysql"]), 3306)
 }
 
 pub(super) fn pgsql(reader: &Reader) -> SqlBackEnd {
-    let settings = SqlBackEnd::read(&reader.under(&["auth", "pgsql"]), 5432);
+    let settings = SqlBackEnd::read(&reader.with_scope(&["auth", "pgsql"]), 5432);
     if settings.username.is_empty() {
-        reader.invalid("auth.pgsql.username", "must be set");
+        reader.report_invalid("auth.pgsql.username", "must be set");
     }
     settings
 }
 
 fn tls(settings: &[Setting; 11]) -> Option<BackEndTls> {
-    // Each key has the name of the database that is being read, so the first two are the same.
+    // Both keys get the name of the database that is being read, so the first two settings are the same.
     let [on, _, cafile, ca, cert, key, verify, name, old_key, old_cert, old_ca] = settings;
     let tls = BackEndTls::read([ca.or(cafile).or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]);
     flag(on).then_some(tls)

@@ -1,16 +1,16 @@
-//! The list of back ends. A row makes one a plugin, a name for `auth_order` and a section of the reference page.
+//! The table of back ends. A row gives a back end a plugin, a name for `auth_order` and a section of the reference page.
 
 use super::{http, jwt, ldap, mongo, redis, sql};
 use crate::reader::Reader;
 use crate::table::Row;
 
-/// A back end that this version has.
+/// The description of one supported back end: its plugin, its name and how its settings are read.
 pub struct BackEndRow {
     pub plugin: &'static str,
     pub description: &'static str,
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    /// May include the keys of other back ends that share its file.
+    /// Returns the setting declarations. They may include keys of other back ends that share the same source file.
     pub(crate) rows: fn() -> Vec<Row>,
     pub(crate) read: fn(&Reader) -> BackEndSettings,
 }

@@ -13,7 +13,7 @@ impl Kind {
     pub const ALL: [Kind; 4] = [Kind::Sn, Kind::Stomp, Kind::Coap, Kind::Lwm2m];
 
     /// Returns the gateway of a plugin; `None` for other plugins.
-    pub fn of_plugin(name: &str) -> Option<Kind> {
+    pub fn from_plugin_name(name: &str) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| kind.plugin() == name)
     }
 
@@ -23,17 +23,17 @@ impl Kind {
     }
 
     /// Returns the name of the protocol, as in `proto_name`.
-    pub fn title(self) -> &'static str {
+    pub fn protocol_name(self) -> &'static str {
         ["MQTT-SN", "STOMP", "CoAP", "LwM2M"][self as usize]
     }
 
-    /// Returns the first word in the names of its listeners.
-    pub fn word(self) -> &'static str {
+    /// Returns the first word in the names of the gateway's listeners, such as `coap`.
+    pub fn listener_prefix(self) -> &'static str {
         ["mqttsn", "stomp", "coap", "lwm2m"][self as usize]
     }
 
-    /// Returns the beginning of its keys, without the last dot.
-    pub(crate) fn prefix(self) -> &'static str {
-        if self == Kind::Sn { "mqtt.sn" } else { self.word() }
+    /// Returns the prefix of the gateway's setting keys, without the trailing dot.
+    pub(crate) fn key_prefix(self) -> &'static str {
+        if self == Kind::Sn { "mqtt.sn" } else { self.listener_prefix() }
     }
 }

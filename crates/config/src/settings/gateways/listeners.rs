@@ -1,4 +1,4 @@
-//! The addresses, the zone and the TLS of a gateway, in the form of the MQTT listeners.
+//! Reads the addresses, the zone and the TLS settings of a gateway into the same type that MQTT listeners use.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, size, string};
-use crate::settings::listener::{Listener, Origins, Protocol, WebSocket};
+use crate::settings::listener::{Listener, OriginCheck, Protocol, WebSocket};
 use crate::settings::tls::{self, CertPart, ListenerTls, Psk};
-use crate::settings::zone::{Anonymous, Zone, Zones};
+use crate::settings::zone::{AnonymousPolicy, Zone, Zones};
 use crate::table::{Row, settings};
 use crate::value::{self, ListenAddress};
 
 /// The protocol, the name and the address of a listener.
-type Port = (Protocol, String, ListenAddress);
+type ListenerBinding = (Protocol, String, ListenAddress);
 
 settings! {
     /// The settings that the listeners of a gateway share.
     pub struct Ports(reader, kind: Kind, zones: &Zones) @ AtOnce {
-        all: Vec<Port> = |it| ports(it, kind), {
+        all: Vec<ListenerBinding> = |it| read_bindings(it, kind), {
             /// Address for MQTT-SN: a UDP port, or an address with a port.
             "mqtt.sn.port": Text = "1884";
             /// Address for STOMP: a TCP port, or an address with a port.
@@ -43,24 +43,24 @@ settings! {
             "stomp.listener.max_connections": Integer = "512" @ NewConnections
         ];
         /// Zone of the clients. Without this line the `mqtt.*` settings, the ACL and bans apply to them.
-        zone: Arc<Zone> = |it| Arc::new(zone(it, kind, zones)), [
+        zone: Arc<Zone> = |it| Arc::new(read_gateway_zone(it, kind, zones)), [
             "{coap,lwm2m,stomp}.zone": Text;
             /// Zone of the clients of this listener.
             "mqtt.sn.zone": Text = "external"
         ];
         /// Buffers of the kernel for each socket: `recbuf` and `sndbuf`. Other names have no effect.
-        buffers: [Option<usize>; 2] = |it| ["recbuf", "sndbuf"].map(|name| optional(size)(&it.with(name)).filter(|_| kind == Kind::Lwm2m)),
+        buffers: [Option<usize>; 2] = |it| ["recbuf", "sndbuf"].map(|name| optional(size)(&it.instance(name)).filter(|_| kind == Kind::Lwm2m)),
             ["lwm2m.opts.$name": ByteSize];
         /// Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate. A PSK
         /// identity stands for both.
-        as_username: Option<CertPart> = optional(name_part), [
+        as_username: Option<CertPart> = optional(read_cert_name_part), [
             "{coap,lwm2m}.dtls.peer_cert_as_username": OneOf["cn", "dn"] @ NewConnections;
             /// Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate.
             "stomp.listener.peer_cert_as_username": OneOf["cn", "dn"] @ NewConnections
         ];
         /// Takes the client id from the PSK identity or the certificate, not from `c=`. The values are those of
         /// `coap.dtls.peer_cert_as_username`.
-        as_client_id: Option<CertPart> = |it| optional(name_part)(it).filter(|_| kind == Kind::Coap),
+        as_client_id: Option<CertPart> = |it| optional(read_cert_name_part)(it).filter(|_| kind == Kind::Coap),
             ["coap.dtls.peer_cert_as_clientid": OneOf["cn", "dn"] @ NewConnections];
     }
 
@@ -140,10 +140,10 @@ pub(super) fn rows() -> Vec<Row> {
 
 /// Reads the listeners of a gateway.
 pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) -> Vec<Listener> {
-    let reader = reader.under(&kind.prefix().split('.').collect::<Vec<_>>());
+    let reader = reader.with_scope(&kind.key_prefix().split('.').collect::<Vec<_>>());
     let Ports { all, max_connections, zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
         Ports::read(&reader, kind, zones);
-    let listener = |(protocol, name, address): Port| Listener {
+    let listener = |(protocol, name, address): ListenerBinding| Listener {
         gateway: Some(kind),
         publish_qos,
         protocol,
@@ -156,7 +156,7 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) 
         access: Vec::new(),
         proxy_protocol: None,
         backlog: 1024,
-        // The gateway watches its clients. A device may sleep for hours while messages wait for it.
+        // No send timeout: the gateway detects dead clients itself, and a device may sleep for hours with pending messages.
         send_timeout: Duration::ZERO,
         send_timeout_close: false,
         recbuf,
@@ -165,23 +165,26 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) 
         peer_cert_as_username: as_username,
         peer_cert_as_clientid: as_client_id,
         tls: matches!(protocol, Protocol::Ssl | Protocol::Wss | Protocol::Dtls)
-            .then(|| encryption(&reader, kind)),
-        websocket: matches!(protocol, Protocol::Ws | Protocol::Wss).then(|| websocket(&reader)),
+            .then(|| read_listener_tls(&reader, kind)),
+        websocket: matches!(protocol, Protocol::Ws | Protocol::Wss).then(|| read_websocket(&reader)),
     };
     all.into_iter().map(listener).collect()
 }
 
-fn ports([sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7], kind: Kind) -> Vec<Port> {
+fn read_bindings(
+    [sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7],
+    kind: Kind,
+) -> Vec<ListenerBinding> {
     let port = |protocol, name: &str, line: &Setting| {
-        let address = line.parse(value::listen)?;
+        let address = line.parse(value::parse_listen_address)?;
         line.require(
             matches!(address, ListenAddress::Socket(_)),
             "must be a port, or an address with a port",
         );
         Some((protocol, name.to_owned(), address))
     };
-    let numbered = |protocol, lines: &Setting| -> Vec<Port> {
-        lines.each().iter().filter_map(|(number, line)| port(protocol, number, line)).collect()
+    let numbered = |protocol, lines: &Setting| -> Vec<ListenerBinding> {
+        lines.instances().iter().filter_map(|(number, line)| port(protocol, number, line)).collect()
     };
     match kind {
         Kind::Sn => Vec::from_iter(port(Protocol::Udp, "1", sn)),
@@ -196,11 +199,11 @@ fn ports([sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7], kind: Kind) -
     }
 }
 
-fn name_part(setting: &Setting) -> CertPart {
+fn read_cert_name_part(setting: &Setting) -> CertPart {
     choice([CertPart::CommonName, CertPart::DistinguishedName])(setting)
 }
 
-fn zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
+fn read_gateway_zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
     let name = string(setting);
     setting
         .require(setting.written.is_none() || zones.contains_key(&name), &format!("there is no zone {name}"));
@@ -211,14 +214,14 @@ fn zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
         }
     };
     if kind == Kind::Stomp {
-        // The gateway admits anonymous clients by itself. A name that no back end knows is refused, as in 4.4.
-        zone.allow_anonymous = Anonymous::Deny;
+        // The gateway itself admits anonymous clients. A user name that no back end knows is refused, as in EMQ X 4.4.
+        zone.allow_anonymous = AnonymousPolicy::Deny;
         zone.bypass_auth_plugins = false;
     }
     zone
 }
 
-fn websocket(reader: &Reader) -> WebSocket {
+fn read_websocket(reader: &Reader) -> WebSocket {
     let Web { path, origins } = Web::read(reader);
     WebSocket {
         path,
@@ -229,12 +232,12 @@ fn websocket(reader: &Reader) -> WebSocket {
         proxy_port_header: String::new(),
         idle_timeout: None,
         max_frame_size: None,
-        origins: (!origins.is_empty()).then_some(Origins { allow_absence: true, allowed: origins }),
+        origins: (!origins.is_empty()).then_some(OriginCheck { allow_absence: true, allowed: origins }),
         compression: None,
     }
 }
 
-fn encryption(reader: &Reader, kind: Kind) -> ListenerTls {
+fn read_listener_tls(reader: &Reader, kind: Kind) -> ListenerTls {
     let Encryption {
         older: _older,
         certfile,
@@ -253,21 +256,21 @@ fn encryption(reader: &Reader, kind: Kind) -> ListenerTls {
         cacertfile,
         ciphers,
         psk,
-        ..ListenerTls::without_lines(reader)
+        ..ListenerTls::with_defaults(reader)
     };
     if verify_peer && tls.cacertfile.is_none() {
         let section = if kind == Kind::Stomp { "listener" } else { "dtls" };
-        reader.invalid(
-            &format!("{}.{section}.verify", kind.prefix()),
+        reader.report_invalid(
+            &format!("{}.{section}.verify", kind.key_prefix()),
             "verify_peer needs a cacertfile to check against",
         );
     }
     if kind != Kind::Stomp {
-        // A datagram that is lost is repeated after 1, 2, 4, … seconds, and NB-IoT adds long delays.
+        // A long timeout: a lost datagram is retransmitted after 1, 2, 4, … seconds, and NB-IoT adds long delays.
         return ListenerTls { handshake_timeout: Duration::from_secs(60), ..tls };
     }
     if tls.certificates.is_empty() {
-        reader.invalid("stomp.listener.certfile", "must be set, as the listener speaks TLS");
+        reader.report_invalid("stomp.listener.certfile", "must be set, as the listener speaks TLS");
     }
     let StreamTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order } =
         StreamTls::read(reader);

@@ -28,7 +28,7 @@ settings! {
         /// Accepts messages with QoS -1, which need no CONNECT.
         enable_qos3: bool = flag, ["mqtt.sn.enable_qos3": Flag];
         /// Topic of a predefined topic id, from 1 to 65534. The id 0 is reserved.
-        predefined: BTreeMap<u16, String> = predefined, ["mqtt.sn.predefined.topic.$id": Text];
+        predefined: BTreeMap<u16, String> = read_predefined_topics, ["mqtt.sn.predefined.topic.$id": Text];
         /// Sends REGISTER for the subscribed topics when a device resumes its session.
         subs_resume: bool = flag, ["mqtt.sn.subs_resume": Boolean = "false"];
         /// Limits the bytes for addresses that have not shown that they receive them. Switch it off only in a network without forged
@@ -68,7 +68,7 @@ settings! {
         /// Shortest lifetime that a device may register with.
         lifetime_min: Duration = duration, ["lwm2m.lifetime_min": Seconds];
         /// Longest lifetime that a device may register with.
-        lifetime_max: Duration = |it| longest_lifetime(it, lifetime_min), ["lwm2m.lifetime_max": Seconds = "315360000s"];
+        lifetime_max: Duration = |it| read_lifetime_max(it, lifetime_min), ["lwm2m.lifetime_max": Seconds = "315360000s"];
         /// Seconds after its last contact in which a device in queue mode gets commands at once.
         qmode_time_window: Duration = |it| Duration::from_secs(number::<u32>(it).into()), ["lwm2m.qmode_time_window": Integer = "0"];
         /// Objects that the gateway observes after a registration: `off`, `on` for all, or paths such as `/3/0,/3303/0`.
@@ -107,7 +107,7 @@ macro_rules! default_as_shipped {
         impl Default for $name {
             /// Returns the settings of the shipped file.
             fn default() -> Self {
-                Self::read(&Reader::of(Values::shipped()))
+                Self::read(&Reader::from_values(Values::shipped()))
             }
         }
     )*};
@@ -118,7 +118,7 @@ default_as_shipped!(Sn Stomp Coap Lwm2m);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AutoObserve {
     Off,
-    /// All that a device registers.
+    /// All objects that a device registers.
     On,
     /// The registered objects with one of these paths.
     Paths(Vec<String>),
@@ -141,19 +141,19 @@ pub enum UpdateCondition {
     Always,
 }
 
-fn predefined(setting: &Setting) -> BTreeMap<u16, String> {
+fn read_predefined_topics(setting: &Setting) -> BTreeMap<u16, String> {
     let mut topics = BTreeMap::new();
-    for (id, line) in setting.each() {
+    for (id, line) in setting.instances() {
         match id.parse() {
             Ok(0) => {}
-            Ok(u16::MAX) | Err(_) => line.invalid("must end with a topic id from 1 to 65534"),
+            Ok(u16::MAX) | Err(_) => line.report_invalid("must end with a topic id from 1 to 65534"),
             Ok(id) => _ = topics.insert(id, string(&line)),
         }
     }
     topics
 }
 
-fn longest_lifetime(setting: &Setting, shortest: Duration) -> Duration {
+fn read_lifetime_max(setting: &Setting, shortest: Duration) -> Duration {
     let longest = duration(setting);
     setting.require(longest >= shortest, "must not be less than lwm2m.lifetime_min");
     longest

@@ -49,7 +49,11 @@ fn replies_are_the_same_however_they_are_cut() {
         assert!(is_damaged || answer.as_ref() == Ok(&bytes));
         if let Ok(answer) = answer {
             let mut replies = Replies(&answer);
-            assert!(bytes.starts_with(&answer) && replies.pass(commands) == Some(0) && replies.0.is_empty());
+            assert!(
+                bytes.starts_with(&answer)
+                    && replies.skip_replies(commands) == Some(0)
+                    && replies.0.is_empty()
+            );
         }
     });
 }
@@ -60,19 +64,19 @@ fn any_replies_end_a_run_and_skip_no_command() {
         let (writer, node) = tests::writer();
         let commands: Vec<_> = (0..=random.below(3)).map(|index| (7, index)).collect();
         let words = vec![[&b"SET"[..]].into_iter(); commands.len()];
-        let (mut runs, mut results) = ([Run::new(&commands)], vec![None; commands.len()]);
+        let (mut runs, mut results) = ([SlotCommands::new(&commands)], vec![None; commands.len()]);
         let mut round_trips = 0..(commands.len() + 1) * (usize::from(REDIRECTIONS_MAX) + 1);
         while !runs[0].commands.is_empty() {
             assert!(round_trips.next().is_some(), "the run does not end");
             let (mut request, earlier) = (Request::default(), results.clone());
             runs[0].encode(&words, &mut request);
             let answer: String = (0..request.commands).map(|_| reply(random, 2)).collect();
-            writer.settle(&node, Ok(answer.into()), &mut runs, &mut results);
+            writer.handle_replies(&node, Ok(answer.into()), &mut runs, &mut results);
             assert!(earlier.iter().zip(&results).all(|(old, new)| old.is_none() || old == new));
         }
         // Commands stay unsent only behind one that has to be repeated.
         let sent = results.iter().take_while(|result| result.is_some()).count();
-        let is_final = |result: &Written| matches!(result, Some(Ok(()) | Err(Fault::BadAnswer(_))));
+        let is_final = |result: &ItemWriteResult| matches!(result, Some(Ok(()) | Err(Fault::BadAnswer(_))));
         assert!(results[sent..].iter().all(Option::is_none), "{results:?}");
         assert!(sent == results.len() || !results[..sent].iter().all(is_final), "{results:?}");
     });

@@ -1,19 +1,19 @@
-//! The records that some buffers still have to send, as far as others wait for them.
+//! The oldest unsent record of each order key in a set of buffers. Later records in other buffers must wait for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Time for the answer of a peer, or of the replica.
+/// Timeout for the answer of a peer or of the local replica.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// It is also the answer to a peer.
+/// The oldest timestamp of the unfinished records of each order key. A node also sends this as its answer to a peer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FirstStamps {
-    /// By key: the lowest stamp of an unfinished record.
+    /// For each order key, the lowest timestamp of an unfinished record.
     stamps: BTreeMap<u64, u64>,
-    /// Beyond this stamp there may be records of any key.
+    /// The timestamp up to which the keys are known. After it, unread records of any key may exist.
     pub(super) horizon: Option<u64>,
 }
 
@@ -22,8 +22,8 @@ impl FirstStamps {
         self.stamps.entry(key).and_modify(|first| *first = stamp.min(*first)).or_insert(stamp);
     }
 
-    /// The highest stamp of a key that has no known record before it here.
-    pub(super) fn limit(&self, key: u64) -> u64 {
+    /// The highest timestamp that a record of this key may have without being preceded by a record listed here.
+    pub(super) fn release_limit(&self, key: u64) -> u64 {
         self.stamps.get(&key).copied().unwrap_or(u64::MAX)
     }
 

@@ -1,4 +1,4 @@
-//! The question to the other nodes which records of some keys they still have.
+//! Asks the other nodes for their oldest unsent records of given order keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::firsts::{ANSWER_LIMIT, FirstStamps};
 
-/// Time for which a peer is left out after it has not answered, as one of an earlier release does.
+/// Time for which a peer is skipped after it did not answer. A peer of an earlier release never answers.
 const SILENCE: Duration = Duration::from_secs(10);
 
 pub struct Peers {
@@ -31,15 +31,15 @@ impl Peers {
         self.node.shared.has_peers.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn ask(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
-        let mut peers = self.node.status().await.running_nodes;
+    pub(super) async fn query_first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
+        let mut peers = self.node.cluster_status().await.running_nodes;
         self.silent_since.lock().retain(|peer, since| since.elapsed() < SILENCE && peers.contains(peer));
         peers.retain(|peer| *peer != self.node.name && !self.silent_since.lock().contains_key(peer));
         // `admin/src/api/resources.rs` answers this query.
         let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
         let mut all = FirstStamps::default();
         for (peer, answer) in
-            peers.iter().zip(join_all(peers.iter().map(|peer| self.ask_one(peer, &body))).await)
+            peers.iter().zip(join_all(peers.iter().map(|peer| self.query_peer(peer, &body))).await)
         {
             match answer {
                 Some(firsts) => all.merge(firsts),
@@ -49,7 +49,7 @@ impl Peers {
         all
     }
 
-    async fn ask_one(&self, peer: &str, body: &[u8]) -> Option<FirstStamps> {
+    async fn query_peer(&self, peer: &str, body: &[u8]) -> Option<FirstStamps> {
         let (name, body, limit) = (NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
         let asked = self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
         serde_json::from_slice(&asked.await.ok()?.ok()?).ok()

@@ -1,4 +1,4 @@
-//! The stamps that order the events of a client, and their place in a record (ADR 0065).
+//! The timestamps (stamps) that order the events of a client, and how a record stores them (ADR 0065).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant, SystemTime};
@@ -6,39 +6,39 @@ use std::time::{Duration, Instant, SystemTime};
 use pipeline::Record;
 use rules::Value;
 
-/// Time for which a record counts as in transit to its buffer, and the most by which the end of a connection is dated back.
+/// Time for which a record counts as in transit to its buffer. A disconnect event is also backdated by at most this time.
 const RECENT: Duration = Duration::from_secs(1);
-/// A member of the value for the fallbacks. Earlier releases ignore it there.
+/// The key of the timestamp in the fallback data of a record. Earlier releases ignore this key.
 const STAMP: &str = "stamp";
 
-/// The time that the stamp of an event has.
+/// Whether the ordering timestamp of an event is the current time or is backdated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dating {
+pub enum StampTiming {
     Now,
-    /// For the end of a connection. The next one may be on a node whose clock is behind.
+    /// Backdated, for a disconnect: the client's next connection may be on a node whose clock is behind.
     Early,
 }
 
 #[derive(Default)]
-pub(super) struct Stamps {
+pub(super) struct StampGenerator {
     last: u64,
-    /// Keys and stamps of the last second.
+    /// The order keys and timestamps that were issued in the last second.
     recent: BTreeSet<(u64, u64)>,
     by_age: VecDeque<(Instant, (u64, u64))>,
 }
 
-impl Stamps {
-    pub fn next(&mut self, key: u64, dating: Dating) -> u64 {
+impl StampGenerator {
+    pub fn next(&mut self, key: u64, dating: StampTiming) -> u64 {
         self.expire();
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.last = (self.last + 1).max(now.as_micros() as u64);
         let stamp = match dating {
-            Dating::Now => self.last,
-            Dating::Early => {
+            StampTiming::Now => self.last,
+            StampTiming::Early => {
                 let earliest = now.saturating_sub(RECENT).as_micros() as u64;
-                // After the clock was set back, earlier events have stamps ahead of it.
+                // If the clock was set back, earlier events have timestamps in the future.
                 let is_ahead = self.last > now.as_micros() as u64 + RECENT.as_micros() as u64 / 1_000;
-                let previous = self.of_key(key).next_back().map_or(0, |previous| previous + 1);
+                let previous = self.recent_for_key(key).next_back().map_or(0, |previous| previous + 1);
                 if is_ahead { self.last } else { earliest.max(previous) }
             }
         };
@@ -47,8 +47,8 @@ impl Stamps {
         stamp
     }
 
-    /// The recent stamps of a key, as of the last call of [`Stamps::expire`].
-    pub fn of_key(&self, key: u64) -> impl DoubleEndedIterator<Item = u64> {
+    /// The recent timestamps of an order key, as of the last call of [`StampGenerator::expire`].
+    pub fn recent_for_key(&self, key: u64) -> impl DoubleEndedIterator<Item = u64> {
         self.recent.range((key, 0)..=(key, u64::MAX)).map(|(_, stamp)| *stamp)
     }
 
@@ -83,14 +83,14 @@ mod tests {
 
     #[test]
     fn the_end_of_a_connection_precedes_other_keys_and_follows_its_own() {
-        let mut stamps = Stamps::default();
-        let connected = stamps.next(1, Dating::Now);
-        let [ended, again] = [Dating::Early, Dating::Now].map(|dating| stamps.next(1, dating));
+        let mut stamps = StampGenerator::default();
+        let connected = stamps.next(1, StampTiming::Now);
+        let [ended, again] = [StampTiming::Early, StampTiming::Now].map(|dating| stamps.next(1, dating));
         assert!(connected < ended && ended < again);
-        let before_it = stamps.next(2, Dating::Early);
+        let before_it = stamps.next(2, StampTiming::Early);
         assert!(before_it < stamps.last, "{before_it}");
         stamps.last += 3_600_000_000;
-        assert!(stamps.last < stamps.next(3, Dating::Early), "the clock was set back");
+        assert!(stamps.last < stamps.next(3, StampTiming::Early), "the clock was set back");
     }
 
     #[test]

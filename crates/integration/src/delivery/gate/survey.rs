@@ -1,32 +1,32 @@
-//! The keys and stamps of the first records of a buffer in the Raft log, from the replica of this node.
+//! Reads the order keys and timestamps of the oldest records of a buffer in the Raft log, from the local replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::replicated::{BufferAnswer, BufferQuery, Mark, Reading};
+use broker::replicated::{BufferAnswer, BufferQuery, BufferReadResult, BufferRecordId};
 use pipeline::format;
 
 use super::firsts::{ANSWER_LIMIT, FirstStamps};
 use super::stamps::stamp_of;
-use crate::delivery::replicated::Replicated;
+use crate::delivery::replicated::ReplicatedState;
 
-/// Each record is read from the disk once.
+/// A cache of the keys and timestamps of records in the Raft log, so that each record is read from disk only once.
 #[derive(Default)]
-pub(super) struct Survey {
-    known: BTreeMap<Mark, Entry>,
-    /// The position of the first record that is not known.
+pub(super) struct LogStampCache {
+    known: BTreeMap<BufferRecordId, CachedStamp>,
+    /// The position of the first record that is not cached yet.
     next: u64,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Entry {
+struct CachedStamp {
     key: u64,
     stamp: Option<u64>,
-    /// In microseconds, like a stamp.
+    /// The ordering timestamp of the record, or else its creation time, in microseconds.
     time: u64,
 }
 
-impl Survey {
-    pub async fn ask(&mut self, of: &Replicated, keys: &BTreeSet<u64>) -> FirstStamps {
+impl LogStampCache {
+    pub async fn first_stamps(&mut self, of: &ReplicatedState, keys: &BTreeSet<u64>) -> FirstStamps {
         let Some(log) = &of.log else { return FirstStamps::default() };
         let asked = log.ask(BufferQuery::Survey(of.buffer.clone(), self.next));
         let reading = match tokio::time::timeout(ANSWER_LIMIT, asked).await {
@@ -41,13 +41,13 @@ impl Survey {
         firsts
     }
 
-    /// Returns the horizon, unless all records are known.
-    fn update(&mut self, reading: Reading) -> Option<u64> {
+    /// Updates the cache. Returns the timestamp up to which records are known, or `None` if all records are known.
+    fn update(&mut self, reading: BufferReadResult) -> Option<u64> {
         for (mark, stored) in reading.records {
             let record = stored.and_then(|(created, bytes)| format::decode(created, created, &bytes));
             let entry = record.map(|record| {
                 let stamp = stamp_of(&record);
-                Entry {
+                CachedStamp {
                     key: record.key,
                     stamp,
                     time: stamp.unwrap_or(record.created.0.saturating_mul(1_000)),

@@ -1,4 +1,4 @@
-//! The wait for the records that are on their way from the shards of this node into the Raft log.
+//! Waits for the records that are in flight from the shards of this node to the Raft log.
 
 use std::time::Duration;
 
@@ -7,21 +7,22 @@ use node::Node;
 use node::shard::message::ShardHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// It is below the time for an answer to a peer.
+/// Maximum wait for the Raft log. It is shorter than the time for which a peer waits for the answer.
 const LIMIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
 
-/// Returns when all records so far are in the Raft log, or after 3 s.
+/// Waits until all records created so far are in the Raft log, for at most 3 s.
 pub(super) async fn wait_for_log(node: &Node) {
     let began = Instant::now();
-    let _ = timeout(LIMIT, join_all(node.shards.iter().map(is_logged))).await;
-    // The other replicas and the consumers get them a little later. After a short wait the recent stamps cover that time.
+    let _ = timeout(LIMIT, join_all(node.shards.iter().map(wait_until_logged))).await;
+    // Other replicas and consumers get the records a little later. After a short sleep, the recent timestamps cover that
+    // delay.
     sleep(began.elapsed() / 4).await;
 }
 
-async fn is_logged(shard: &ShardHandle) -> Option<()> {
-    let batch = shard.query(|view| view.shard.batch_of_records()).await.ok()?;
-    while !shard.query(move |view| view.shard.is_logged(batch)).await.ok()? {
+async fn wait_until_logged(shard: &ShardHandle) -> Option<()> {
+    let batch = shard.query(|view| view.shard.latest_record_batch()).await.ok()?;
+    while !shard.query(move |view| view.shard.is_batch_committed(batch)).await.ok()? {
         sleep(POLL).await;
     }
     Some(())

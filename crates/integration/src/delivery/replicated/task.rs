@@ -1,4 +1,4 @@
-//! The task that drives the [`Consumer`] of a queue: it asks the replica, calls the sink and keeps the time.
+//! The task that drives the [`Consumer`] of a queue: it queries the replica, calls the sink and runs the timers.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,24 +9,24 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use mqtt::Now;
-use node::Buffers;
+use node::SinkBuffersHandle;
 use pipeline::{Consumer, ConsumerEffect, Time};
 use platform::Clock;
 use platform::abort_on_panic::AbortOnPanic;
 use tokio::time::{Instant, sleep_until};
 
-use crate::delivery::alarms::{Alarms, Sample};
-use crate::delivery::attempts::Attempts;
+use crate::delivery::alarms::{Alarms, QueueSnapshot};
+use crate::delivery::attempts::SendAttempts;
 use crate::delivery::metrics::age_ms;
-use crate::delivery::options::Setup;
-use crate::delivery::queue::Shared;
+use crate::delivery::options::QueueSetup;
+use crate::delivery::queue::SharedQueue;
 
 pub(in crate::delivery) struct ConsumerTask {
-    shared: Arc<Shared>,
-    log: Buffers,
-    setup: Arc<Setup>,
+    shared: Arc<SharedQueue>,
+    log: SinkBuffersHandle,
+    setup: Arc<QueueSetup>,
     started: Instant,
-    attempts: Attempts,
+    attempts: SendAttempts,
     /// Queries to the replica that have no answer yet, with their numbers.
     queries: FuturesUnordered<BoxFuture<'static, (u64, BufferAnswer)>>,
     check: Option<BoxFuture<'static, bool>>,
@@ -34,13 +34,13 @@ pub(in crate::delivery) struct ConsumerTask {
 }
 
 impl ConsumerTask {
-    pub fn new(shared: Arc<Shared>, log: Buffers, alarms: Alarms) -> ConsumerTask {
+    pub fn new(shared: Arc<SharedQueue>, log: SinkBuffersHandle, alarms: Alarms) -> ConsumerTask {
         ConsumerTask {
             setup: shared.setup(),
             shared,
             log,
             started: Instant::now(),
-            attempts: Attempts::new(),
+            attempts: SendAttempts::new(),
             queries: FuturesUnordered::new(),
             check: None,
             alarms,
@@ -56,18 +56,18 @@ impl ConsumerTask {
         self.configure();
         loop {
             if shared.is_closed() {
-                self.input(|consumer, time, _| consumer.close(time.now));
+                self.with_consumer(|consumer, time, _| consumer.close(time.now));
             } else if !Arc::ptr_eq(&std::mem::replace(&mut self.setup, shared.setup()), &self.setup) {
                 self.configure();
             }
             let limits = self.setup.limits();
-            let (wake_at, is_closed) = self.input(|consumer, time, out| {
+            let (wake_at, is_closed) = self.with_consumer(|consumer, time, out| {
                 consumer.advance(limits, time, out);
                 (consumer.wake_at(time), consumer.is_closed())
             });
-            self.setup.seek_turns(&shared.replicated.consumer.lock().pipeline);
+            self.setup.wake_gate_if_needed(&shared.replicated.consumer.lock().pipeline);
             if is_closed {
-                return self.alarms.end_all();
+                return self.alarms.clear_all();
             }
             let wake_at = wake_at.map(|at| self.started + Duration::from_millis(at.0));
             if let Some(at) = wake_at.filter(|at| *at != timer.deadline()) {
@@ -75,14 +75,14 @@ impl ConsumerTask {
             }
             tokio::select! {
                 Some((batch, outcomes)) = self.attempts.next() => {
-                    self.input(|consumer, time, out| consumer.complete(batch, outcomes, time, out));
+                    self.with_consumer(|consumer, time, out| consumer.complete(batch, outcomes, time, out));
                 }
                 Some((query, answer)) = self.queries.next() => {
-                    self.input(|consumer, time, out| consumer.answered(query, answer, time, out));
+                    self.with_consumer(|consumer, time, out| consumer.handle_answer(query, answer, time, out));
                 }
                 Some(is_up) = OptionFuture::from(self.check.as_mut()) => {
                     self.check = None;
-                    self.input(|consumer, _, _| consumer.checked(is_up));
+                    self.with_consumer(|consumer, _, _| consumer.handle_sink_check(is_up));
                 }
                 () = shared.replicated.wake.notified() => {}
                 () = &mut timer, if wake_at.is_some() => {}
@@ -93,19 +93,22 @@ impl ConsumerTask {
 
     fn configure(&mut self) {
         let options = self.setup.consumer_options();
-        self.input(|consumer, time, out| consumer.configure(options, time, out));
+        self.with_consumer(|consumer, time, out| consumer.configure(options, time, out));
     }
 
-    /// Gives the consumer an input with the lock, and carries out its effects without it.
-    fn input<T>(&mut self, input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T) -> T {
+    /// Passes an input to the consumer while it is locked, and then executes the resulting effects without the lock.
+    fn with_consumer<T>(
+        &mut self,
+        input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T,
+    ) -> T {
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let mut effects = Vec::new();
         let result = input(&mut self.shared.replicated.consumer.lock(), time, &mut effects);
-        effects.into_iter().for_each(|effect| self.carry_out(effect, time.now));
+        effects.into_iter().for_each(|effect| self.execute_effect(effect, time.now));
         result
     }
 
-    fn carry_out(&mut self, effect: ConsumerEffect, now: Now) {
+    fn execute_effect(&mut self, effect: ConsumerEffect, now: Now) {
         match effect {
             ConsumerEffect::Query(number, query) => {
                 let answer = self.log.ask(query).map(|answer| answer.unwrap_or(BufferAnswer::Unavailable));
@@ -117,21 +120,21 @@ impl ConsumerTask {
                 let sink = self.setup.sink.clone();
                 self.check = Some(async move { sink.check().await.is_ok() }.boxed());
             }
-            ConsumerEffect::Failed(record, cause) => self.setup.fail(&record, &cause),
+            ConsumerEffect::Failed(record, cause) => self.setup.report_failure(&record, &cause),
             ConsumerEffect::RefuseKeys(keys) => self.shared.replicated.refused.add(keys),
             ConsumerEffect::AdmitKeys => self.shared.replicated.refused.clear(),
             ConsumerEffect::UpdateAlarms => {
-                let sample = self.sample();
+                let sample = self.queue_snapshot();
                 self.alarms.update(&sample, now);
             }
         }
     }
 
-    fn sample(&self) -> Sample {
+    fn queue_snapshot(&self) -> QueueSnapshot {
         let consumer = self.shared.replicated.consumer.lock();
         let owned = Some(consumer.status()).filter(|status| status.is_reporter).unwrap_or_default();
         let ((dropped, drop_cause), stats) = (consumer.drops(), &consumer.pipeline.stats);
-        Sample {
+        QueueSnapshot {
             bytes: owned.bytes,
             queued: owned.records,
             oldest_ms: age_ms(owned.oldest),
@@ -145,7 +148,7 @@ impl ConsumerTask {
             retried: stats.retried,
             failing_since: consumer.failing_since(),
             last_error: stats.last_error.clone().unwrap_or_default(),
-            ..Sample::default()
+            ..QueueSnapshot::default()
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Marks the messages of the other cluster, and publishes them in this one.
+//! Marks the messages from the other cluster as linked, and publishes them in the local cluster.
 
 use std::sync::Arc;
 
@@ -6,29 +6,29 @@ use broker::linked::{PUBLISHER, RETAINED_AT};
 use connectors::mqtt::Consumer;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
-use super::topics::Topics;
+use super::topics::LinkTopics;
 use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::mark;
-use crate::source::Inlet;
+use crate::source::SourceChannel;
 
-pub(super) struct Arrivals {
-    pub inlet: Arc<Inlet>,
-    pub topics: Topics,
+pub(super) struct LinkConsumer {
+    pub channel: Arc<SourceChannel>,
+    pub topics: LinkTopics,
 }
 
-impl Consumer for Arrivals {
+impl Consumer for LinkConsumer {
     fn consume(self: Arc<Self>, received: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let messages: Vec<_> = received.iter().filter_map(|message| self.admit(message.view())).collect();
-            self.inlet.count_skipped(received.len() - messages.len());
-            self.inlet.publish(&messages).await;
+            self.channel.count_skipped(received.len() - messages.len());
+            self.channel.publish(&messages).await;
         })
     }
 }
 
-impl Arrivals {
+impl LinkConsumer {
     fn admit(&self, message: MessageRef<'_>) -> Option<Message> {
-        if !self.topics.contain(message.topic) || mark::has_link_property(&message) {
+        if !self.topics.matches_topic(message.topic) || mark::has_link_property(&message) {
             return None;
         }
         let message = MessageRef { publisher: PUBLISHER, ..message };
@@ -38,9 +38,9 @@ impl Arrivals {
         }
     }
 
-    /// Takes a retained message for a new subscription, unless this cluster has the same or a newer one.
+    /// Accepts a retained message sent for a new subscription, unless this cluster has the same or a newer retained message.
     fn admit_replayed(&self, message: MessageRef<'_>, created: Epoch) -> Option<Message> {
-        let own = self.inlet.node.shared.retained.read().find(message.topic);
+        let own = self.channel.node.shared.retained.read().find(message.topic);
         let own = own.as_ref().filter(|(_, end)| end.is_none_or(|end| end > message.created.0));
         if own.is_some_and(|(own, _)| own.view().created > created || own.view().payload == message.payload) {
             return None;

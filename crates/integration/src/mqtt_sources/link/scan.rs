@@ -1,37 +1,39 @@
-//! Finds the filters that the clients of this node want from a link. `Interest` would not do: it includes the subscriptions of other
-//! clusters' links, so two clusters would keep each other's filters for ever.
+//! Finds the filters that the clients of this node need from a link. `Interest` cannot be used, as it includes the
+//! subscriptions of other clusters' links, so that two clusters would keep each other's filters forever.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use node::Node;
 
-use super::topics::{Limited, Topics};
-use crate::source::Inlet;
+use super::topics::{BoundedFilterSet, LinkTopics};
+use crate::source::SourceChannel;
 use crate::source::election::POLL_INTERVAL;
 
-/// A pause is at least so many times as long as the scan before it.
+/// The pause between two scans is at least this many times as long as the last scan took.
 const PAUSE_FACTOR: u32 = 4;
 
-pub(super) async fn keep_demand(inlet: &Inlet, topics: &Topics) {
+pub(super) async fn track_wanted_filters(channel: &SourceChannel, topics: &LinkTopics) {
     let mut scanned = Vec::new();
     loop {
-        let (versions, began) = (inlet.node.query(|view| view.filters_version()).await, Instant::now());
+        let (versions, began) = (channel.node.query(|view| view.filters_version()).await, Instant::now());
         if versions != scanned {
-            inlet.set_demand(scan(&inlet.node, topics).await.unwrap_or_else(|| topics.all()));
+            channel.set_wanted_filters(
+                scan_filters(&channel.node, topics).await.unwrap_or_else(|| topics.all()),
+            );
             scanned = versions;
         }
         tokio::time::sleep(POLL_INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
     }
 }
 
-/// `None` if there are too many.
-async fn scan(node: &Node, topics: &Topics) -> Option<BTreeSet<String>> {
-    let mut found = Limited::default();
+/// Collects the filters that local clients need from the link. Returns `None` if there are too many.
+async fn scan_filters(node: &Node, topics: &LinkTopics) -> Option<BTreeSet<String>> {
+    let mut found = BoundedFilterSet::default();
     for number in 0.. {
         let pages = node.query(move |view| view.filter_page(number)).await;
         for filter in pages.iter().flat_map(|page| &page.filters) {
-            topics.meet(filter).try_for_each(|common| found.insert(common))?;
+            topics.intersect(filter).try_for_each(|common| found.insert(common))?;
         }
         if !pages.iter().any(|page| page.has_more) {
             break;

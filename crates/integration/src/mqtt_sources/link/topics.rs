@@ -1,4 +1,4 @@
-//! The filters that a link subscribes.
+//! The topic filters to which a cluster link subscribes.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,21 +9,22 @@ use mqtt::topic::{ParsedFilter, has_discouraged_characters, matches};
 
 use crate::sinks::mqtt::target::parse_filter;
 
-/// Above these limits a link subscribes to its topics as a whole. The bytes fit into an answer to a peer.
+/// Above these limits, a link subscribes to all its configured topics. The byte limit lets the filters fit into one peer
+/// reply.
 const FILTERS_MAX: usize = 10_000;
 const FILTERS_BYTES_MAX: usize = 480 << 10;
 const TOPICS_MAX: usize = 100;
 const FILTER_BYTES_MAX: usize = 1_024;
 
-/// The setting `topics`.
+/// The topic filters that a link may carry, from its setting `topics`.
 #[derive(Clone)]
-pub(super) struct Topics(BTreeSet<String>);
+pub(super) struct LinkTopics(BTreeSet<String>);
 
-impl Topics {
-    pub fn parse(text: &str) -> Result<Topics, String> {
+impl LinkTopics {
+    pub fn parse(text: &str) -> Result<LinkTopics, String> {
         let check = |filter: &str| match parse_filter(filter)? {
             ParsedFilter::Plain(_) if filter.starts_with("$SYS/") => Err("a link does not carry $SYS".into()),
-            ParsedFilter::Plain(_) if widened(filter) == filter => Ok(filter.to_owned()),
+            ParsedFilter::Plain(_) if widen_unusual_filter(filter) == filter => Ok(filter.to_owned()),
             _ => Err(format!(
                 "{filter:?} must be a plain, printable filter of up to {IDENTIFIED_LEVELS_MAX} levels and {FILTER_BYTES_MAX} bytes"
             )),
@@ -33,33 +34,33 @@ impl Topics {
         if !(1..=TOPICS_MAX).contains(&all.len()) {
             return Err(format!("topics must have 1 to {TOPICS_MAX} filters"));
         }
-        Ok(Topics(all))
+        Ok(LinkTopics(all))
     }
 
     pub fn all(&self) -> BTreeSet<String> {
         self.0.clone()
     }
 
-    pub fn contain(&self, topic: &str) -> bool {
+    pub fn matches_topic(&self, topic: &str) -> bool {
         self.0.iter().any(|filter| matches(filter, topic))
     }
 
-    /// The filters that the link needs for the filter of a client.
-    pub fn meet(&self, filter: &str) -> impl Iterator<Item = String> {
+    /// The filters that the link needs for the filter of a client: its intersections with the configured topics.
+    pub fn intersect(&self, filter: &str) -> impl Iterator<Item = String> {
         let met = self.0.iter().filter(move |own| intersection(own, filter).is_some());
-        met.filter_map(move |own| intersection(own, &widened(filter)))
+        met.filter_map(move |own| intersection(own, &widen_unusual_filter(filter)))
     }
 
-    /// Returns the filters, or the topics as a whole if there are too many.
-    pub fn limited<'a>(&self, mut filters: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
-        let mut all = Limited::default();
+    /// Returns the given filters, or all configured topics if there are too many filters.
+    pub fn filters_or_all<'a>(&self, mut filters: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
+        let mut all = BoundedFilterSet::default();
         filters.try_for_each(|filter| all.insert(filter.clone())).map_or_else(|| self.all(), |()| all.filters)
     }
 }
 
-/// Replaces the end of an unusual filter by `#`. The other broker might close the connection for it, and so one client would end the
-/// link for all.
-fn widened(filter: &str) -> Cow<'_, str> {
+/// Replaces the end of a too deep, too long or unprintable filter by `#`. The remote broker might close the connection
+/// because of such a filter, and so one client would break the link for all clients.
+fn widen_unusual_filter(filter: &str) -> Cow<'_, str> {
     let mut start = 0;
     for (number, level) in filter.split('/').enumerate() {
         if number == IDENTIFIED_LEVELS_MAX
@@ -73,9 +74,9 @@ fn widened(filter: &str) -> Cow<'_, str> {
     filter.into()
 }
 
-/// The filter for the topics that match both.
+/// Returns the filter for the topics that match both `a` and `b`, if there are any.
 fn intersection(a: &str, b: &str) -> Option<String> {
-    // A first wildcard does not match `$`. [MQTT-4.7.2-1]
+    // A wildcard in the first level does not match a topic that starts with `$`. [MQTT-4.7.2-1]
     if a.starts_with('$') != b.starts_with('$') {
         return None;
     }
@@ -92,15 +93,15 @@ fn intersection(a: &str, b: &str) -> Option<String> {
     }
 }
 
-/// A set of filters within the limits of a link.
+/// A set of filters that checks the count and size limits of a link.
 #[derive(Default)]
-pub(super) struct Limited {
+pub(super) struct BoundedFilterSet {
     pub filters: BTreeSet<String>,
     bytes: usize,
 }
 
-impl Limited {
-    /// `None` if the set is too large now.
+impl BoundedFilterSet {
+    /// Adds a filter. Returns `None` if the set now exceeds its limits.
     pub fn insert(&mut self, filter: String) -> Option<()> {
         let bytes = filter.len();
         if self.filters.insert(filter) {
@@ -110,25 +111,25 @@ impl Limited {
     }
 }
 
-/// The wanted filters, and those that were wanted a short time ago.
-pub(super) struct Lingering {
+/// The filters that clients need now, and filters that stay subscribed for the linger time after their last use.
+pub(super) struct LingeringFilters {
     linger: Duration,
     wanted: BTreeSet<String>,
-    /// Each with its end.
+    /// The filters that are no longer needed, each with the time at which it expires.
     leaving: BTreeMap<String, Instant>,
 }
 
-impl Lingering {
-    pub fn new(linger: Duration) -> Lingering {
-        Lingering { linger, wanted: BTreeSet::new(), leaving: BTreeMap::new() }
+impl LingeringFilters {
+    pub fn new(linger: Duration) -> LingeringFilters {
+        LingeringFilters { linger, wanted: BTreeSet::new(), leaving: BTreeMap::new() }
     }
 
     pub fn all(&self) -> impl Iterator<Item = &String> {
         self.wanted.iter().chain(self.leaving.keys())
     }
 
-    /// Replaces the wanted filters. Returns true if one of them has to be subscribed.
-    pub fn want(&mut self, wanted: BTreeSet<String>, now: Instant) -> bool {
+    /// Replaces the wanted filters. Returns true if a new filter has to be subscribed.
+    pub fn set_wanted(&mut self, wanted: BTreeSet<String>, now: Instant) -> bool {
         let new =
             wanted.difference(&self.wanted).filter(|filter| self.leaving.remove(*filter).is_none()).count();
         self.leaving
@@ -137,7 +138,7 @@ impl Lingering {
         new > 0
     }
 
-    /// Returns true if a filter has ended. If too many linger, the oldest end early.
+    /// Removes expired filters, and returns true if any was removed. If too many linger, the oldest are removed early.
     pub fn expire(&mut self, now: Instant) -> bool {
         let before = self.leaving.len();
         self.leaving.retain(|_, end| *end > now);
@@ -174,26 +175,27 @@ mod tests {
 
     #[test]
     fn unusual_filters_and_too_many_are_widened_within_the_topics() {
-        let topics = Topics::parse("a/+/c, b/#\n").unwrap();
-        let met = |filter: &str| topics.meet(filter).collect::<Vec<_>>().join(" ");
+        let topics = LinkTopics::parse("a/+/c, b/#\n").unwrap();
+        let met = |filter: &str| topics.intersect(filter).collect::<Vec<_>>().join(" ");
         assert_eq!(["#", "+/x/#", "c", "a/\u{1}/c"].map(met), ["a/+/c b/#", "a/x/c b/x/#", "", "a/+/c"]);
         assert_eq!(met(&"b/".repeat(300)), "b/".repeat(14) + "#");
         assert_eq!(met(&format!("b/{}", "x".repeat(2_000))), "b/#");
         let many: Vec<_> = (0..=FILTERS_MAX).map(|number| format!("b/{number}")).collect();
         assert_eq!(
-            (topics.limited(many[1..].iter()).len(), topics.limited(many.iter())),
+            (topics.filters_or_all(many[1..].iter()).len(), topics.filters_or_all(many.iter())),
             (FILTERS_MAX, topics.all())
         );
-        assert!([" ,", "a/#/b", "$share/g/a", "$SYS/#"].iter().all(|text| Topics::parse(text).is_err()));
+        assert!([" ,", "a/#/b", "$share/g/a", "$SYS/#"].iter().all(|text| LinkTopics::parse(text).is_err()));
     }
 
     #[test]
     fn a_filter_lingers_from_the_end_of_its_last_subscriber() {
-        let (start, mut filters) = (Instant::now(), Lingering::new(Duration::from_secs(10)));
+        let (start, mut filters) = (Instant::now(), LingeringFilters::new(Duration::from_secs(10)));
         let at = |seconds| start + Duration::from_secs(seconds);
         let steps = [(Some("a"), 0), (None, 1), (Some("a"), 2), (None, 20)];
-        let are_new = steps
-            .map(|(filter, second)| filters.want(filter.map(String::from).into_iter().collect(), at(second)));
+        let are_new = steps.map(|(filter, second)| {
+            filters.set_wanted(filter.map(String::from).into_iter().collect(), at(second))
+        });
         assert_eq!(are_new, [true, false, false, false]);
         assert_eq!(
             [29, 30].map(|second| (filters.expire(at(second)), filters.all().count())),

@@ -1,18 +1,19 @@
-//! Adds the constant parts of a request when its record is sent. So waiting records get a corrected token, and none is on disk.
+//! Adds the constant parts of a request at send time. So buffered records use an updated token, and no token is stored on
+//! disk.
 
 use std::sync::Arc;
 
-use super::request::Head;
-use crate::delivery::{BoxFuture, Outcome, Probed, Record, Sink, SinkLimits};
+use super::request::RequestHead;
+use crate::delivery::{BoxFuture, Outcome, ProbeResult, Record, Sink, SinkLimits};
 
-pub struct Completing {
-    pub head: Head,
-    /// Appends the request for the data of a record.
-    pub complete: fn(&Head, &[u8], &mut Vec<u8>),
+pub struct RequestCompletingSink {
+    pub head: RequestHead,
+    /// Builds the full request from the data of a record, and appends it to the buffer.
+    pub complete: fn(&RequestHead, &[u8], &mut Vec<u8>),
     pub http: Arc<dyn Sink>,
 }
 
-impl Completing {
+impl RequestCompletingSink {
     fn request<'a>(&self, data: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
         buffer.clear();
         (self.complete)(&self.head, data, buffer);
@@ -20,7 +21,7 @@ impl Completing {
     }
 }
 
-impl Sink for Completing {
+impl Sink for RequestCompletingSink {
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         let mut buffer = Vec::new();
         let requests: Vec<_> = batch
@@ -34,7 +35,7 @@ impl Sink for Completing {
         self.http.check()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         self.http.probe()
     }
 

@@ -1,34 +1,34 @@
-//! The number of requests that a connection gets at once.
+//! The HTTP pipelining depth: the number of requests that are sent on a connection at once.
 //!
-//! A server works on them one after the other. So the depth grows while it answers quickly, and falls to 1 for a slow one, which then gets
-//! its requests on different connections.
+//! A server processes pipelined requests in sequence. So the depth grows while the server answers quickly. For a slow server
+//! it falls to 1, and the requests are spread over different connections.
 
 use std::time::{Duration, Instant};
 
 const REQUESTS_MAX: usize = 256;
-/// The time that a request should wait behind others at most.
+/// Maximum time that a request should wait behind other requests on its connection.
 const WAIT_MAX: Duration = Duration::from_millis(20);
-/// Time without pipelining after a broken exchange: if the server has pipelined before, and if not.
+/// Time for which pipelining is off after a failure: short if the server has handled pipelining before, and long otherwise.
 const SHORT_SUSPENSION: Duration = Duration::from_secs(10);
 const LONG_SUSPENSION: Duration = Duration::from_secs(3_600);
 
-pub(super) struct Depth {
+pub(super) struct PipelineDepth {
     pub requests: usize,
-    /// The server has taken pipelined requests since the last suspension.
+    /// Whether the server has handled pipelined requests successfully since the last suspension.
     pub is_proven: bool,
     suspended_until: Option<Instant>,
-    /// The shortest one of any connection.
+    /// The shortest round-trip time that was measured on any connection.
     round_trip: Duration,
 }
 
-impl Default for Depth {
-    fn default() -> Depth {
-        Depth { requests: 1, is_proven: false, suspended_until: None, round_trip: Duration::MAX }
+impl Default for PipelineDepth {
+    fn default() -> PipelineDepth {
+        PipelineDepth { requests: 1, is_proven: false, suspended_until: None, round_trip: Duration::MAX }
     }
 }
 
-impl Depth {
-    /// Learns from an exchange of `count` requests that has left its connection open.
+impl PipelineDepth {
+    /// Adapts the depth to the duration of an exchange of `count` requests, after which the connection stayed open.
     pub fn adapt(&mut self, count: usize, began: Instant, now: Instant, round_trip: Duration) {
         self.round_trip = self.round_trip.min(round_trip);
         if self.suspended_until.is_some_and(|until| now < until) {
@@ -56,8 +56,8 @@ mod tests {
     #[test]
     fn the_depth_follows_the_speed_of_the_server_and_not_its_distance() {
         let (start, round_trip) = (Instant::now(), Duration::from_millis(70));
-        let mut depth = Depth { is_proven: true, ..Depth::default() };
-        let settle = |depth: &mut Depth, began: Instant, micros_each: u64| {
+        let mut depth = PipelineDepth { is_proven: true, ..PipelineDepth::default() };
+        let settle = |depth: &mut PipelineDepth, began: Instant, micros_each: u64| {
             for _ in 0..10 {
                 let work = Duration::from_micros(micros_each * depth.requests as u64);
                 depth.adapt(depth.requests, began, began + round_trip + work, round_trip);

@@ -1,7 +1,7 @@
-//! A request as the data of a record. It lacks all that the URL of the resource says, so waiting records follow a corrected URL, and its
-//! password is never on disk.
+//! An HTTP request, encoded as the data of a record. The parts from the resource's URL are left out, so buffered records use
+//! an updated URL, and its password is never stored on disk.
 //!
-//! The data is a byte for the format, a byte of flags, the method, a blank, the end of the path, and all that follows `HTTP/1.1`.
+//! The data is a format byte, a flags byte, the method, a space, the path suffix, and everything that follows `HTTP/1.1`.
 
 use std::io::Write;
 
@@ -9,12 +9,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use net::http::pipelined::Endpoint;
 use rules::{Escape, Template};
 
-/// Format 1 of this sink.
+/// The format byte of version 1 of the HTTP record data.
 const FORMAT: u8 = b'H';
-/// Flags for headers that replace those of the URL.
+/// Flags that tell that a request has its own `Host` or `Authorization` header, which replaces the header from the URL.
 const HAS_HOST: u8 = 1;
 const HAS_AUTHORIZATION: u8 = 2;
-/// Headers that the sink decides. Settings for 4.4 may have them, so they are ignored and not refused.
+/// Headers that the sink controls itself. Configurations for EMQ X 4.4 may set them, so they are ignored and not refused.
 const IGNORED: [&str; 9] = [
     "connection",
     "content-length",
@@ -29,23 +29,23 @@ const IGNORED: [&str; 9] = [
 
 /// The method and the constant headers of requests.
 #[derive(Clone)]
-pub struct Head {
+pub struct RequestHead {
     method: String,
     flags: u8,
     headers: Vec<u8>,
 }
 
-impl Head {
+impl RequestHead {
     /// # Errors
-    /// A header that a request cannot have.
+    /// A header has an invalid name or value.
     pub fn new<'a>(
         method: &str,
         headers: impl IntoIterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Head, String> {
-        let mut head = Head { method: method.to_owned(), flags: 0, headers: Vec::new() };
+    ) -> Result<RequestHead, String> {
+        let mut head = RequestHead { method: method.to_owned(), flags: 0, headers: Vec::new() };
         for (name, value) in headers {
             let name = name.to_ascii_lowercase();
-            if !head.takes(name.as_bytes()) {
+            if !head.allows_header(name.as_bytes()) {
                 continue;
             }
             if name != "host" && (name.contains("${") || Template::new(&name, Escape::HeaderName).is_err()) {
@@ -54,23 +54,23 @@ impl Head {
             if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
                 return Err(format!("the header {name} has a control character"));
             }
-            head.flags |= flag(name.as_bytes());
+            head.flags |= header_flag(name.as_bytes());
             head.headers.extend(format!("{name}: {value}\r\n").bytes());
         }
         Ok(head)
     }
 
-    /// Appends the data of a record for the URL itself.
+    /// Appends the record data for a request to the resource's URL, without an additional path.
     pub fn encode(&self, body: &[u8], out: &mut Vec<u8>) {
         self.begin(out);
         self.end_path(out);
         let start = out.len();
         out.extend_from_slice(body);
-        self.end(start, out);
+        self.finish_request(start, out);
     }
 
-    /// Adds the headers to the data of a record that a head without them has written.
-    pub(super) fn complete(&self, data: &[u8], out: &mut Vec<u8>) {
+    /// Adds the constant headers to record data that was encoded without them.
+    pub(super) fn add_constant_headers(&self, data: &[u8], out: &mut Vec<u8>) {
         let Some(Request { flags, method, target, rest }) = Request::parse(data) else {
             return out.extend_from_slice(data);
         };
@@ -91,28 +91,28 @@ impl Head {
         !matches!(&*self.method, "GET" | "DELETE")
     }
 
-    pub(super) fn takes(&self, name: &[u8]) -> bool {
+    pub(super) fn allows_header(&self, name: &[u8]) -> bool {
         IGNORED.iter().all(|ignored| ignored.as_bytes() != name)
             && (self.has_body() || name != b"content-type")
     }
 
-    /// Announces a header with a constant name, which the caller writes.
-    pub(super) fn announce(&mut self, name: &str) {
-        self.flags |= flag(name.as_bytes());
+    /// Sets the flag for a header with a constant name and a variable value. The caller writes the header itself.
+    pub(super) fn declare_header(&mut self, name: &str) {
+        self.flags |= header_flag(name.as_bytes());
     }
 
-    /// The end of the path may follow.
+    /// Writes the format byte, the flags and the method. The caller may append a path suffix next.
     pub(super) fn begin(&self, out: &mut Vec<u8>) {
         append(out, [&[FORMAT, self.flags], self.method.as_bytes(), b" "]);
     }
 
-    /// More headers may follow, and then the body.
+    /// Ends the request line and writes the constant headers. The caller may append more headers, and then the body.
     pub(super) fn end_path(&self, out: &mut Vec<u8>) {
         append(out, [b"\r\n", &self.headers]);
     }
 
-    /// Ends the head in front of the body, whose length is known only now.
-    pub(super) fn end(&self, body_start: usize, out: &mut Vec<u8>) {
+    /// Inserts `content-length` and the empty line before the body, whose length is known only now.
+    pub(super) fn finish_request(&self, body_start: usize, out: &mut Vec<u8>) {
         let length = out.len() - body_start;
         if self.has_body() {
             write!(out, "content-length: {length}\r\n\r\n").expect("a vector takes all bytes");
@@ -124,7 +124,7 @@ impl Head {
     }
 }
 
-fn flag(name: &[u8]) -> u8 {
+fn header_flag(name: &[u8]) -> u8 {
     match name {
         b"host" => HAS_HOST,
         b"authorization" => HAS_AUTHORIZATION,
@@ -132,14 +132,14 @@ fn flag(name: &[u8]) -> u8 {
     }
 }
 
-/// The parts of the data of a record.
+/// An HTTP request that is parsed from the data of a record.
 pub(super) struct Request<'a> {
     flags: u8,
-    /// With the blank behind it.
+    /// The HTTP method, including the space after it.
     method: &'a [u8],
     /// Empty, or a path that begins with `/` and may have a query.
     target: &'a [u8],
-    /// From the end of the first line.
+    /// The headers and the body, starting at the line break that ends the request line.
     rest: &'a [u8],
 }
 
@@ -152,7 +152,7 @@ impl<'a> Request<'a> {
         Some(Request { flags: *flags, method, target, rest })
     }
 
-    /// The query and the headers, by their names.
+    /// Returns the query parameters and the headers as JSON objects.
     pub fn details(&self) -> serde_json::Value {
         let pairs = |text: &str, between: &str, within: &str| -> serde_json::Value {
             let parts = text.split(between).filter(|part| !part.is_empty());
@@ -169,22 +169,22 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The parts of each request that come from the URL.
-pub(super) struct Base {
+/// The parts of each request that come from the URL of the resource.
+pub(super) struct BaseUrlParts {
     path: String,
     query: Option<String>,
-    /// Headers, each behind a line end.
+    /// The `Host` header and the `Authorization` header, each preceded by CR LF.
     host: String,
     authorization: String,
 }
 
-impl Base {
-    pub fn new(endpoint: &Endpoint) -> Base {
+impl BaseUrlParts {
+    pub fn new(endpoint: &Endpoint) -> BaseUrlParts {
         let login = endpoint
             .login
             .as_ref()
             .map(|(name, password)| BASE64_STANDARD.encode(format!("{name}:{password}")));
-        Base {
+        BaseUrlParts {
             path: endpoint.path.clone(),
             query: endpoint.query.clone(),
             host: format!("\r\nhost: {}", endpoint.host),
@@ -192,7 +192,7 @@ impl Base {
         }
     }
 
-    /// Returns the bytes for the connection.
+    /// Serializes the requests into the bytes that are sent on the connection.
     pub fn encode(&self, requests: &[Request<'_>]) -> Vec<u8> {
         let own = self.path.len()
             + self.query.as_ref().map_or(0, String::len)
@@ -202,7 +202,7 @@ impl Base {
         let mut out =
             Vec::with_capacity(requests.iter().map(|it| own + it.target.len() + it.rest.len()).sum());
         for request in requests {
-            append(&mut out, self.start(request));
+            append(&mut out, self.request_line_start(request));
             if let Some(query) = &self.query {
                 append(
                     &mut out,
@@ -225,10 +225,15 @@ impl Base {
     }
 
     pub fn method_and_path(&self, request: &Request<'_>) -> String {
-        self.start(request).concat().into_iter().take_while(|byte| *byte != b'?').map(char::from).collect()
+        self.request_line_start(request)
+            .concat()
+            .into_iter()
+            .take_while(|byte| *byte != b'?')
+            .map(char::from)
+            .collect()
     }
 
-    fn start<'a>(&'a self, request: &Request<'a>) -> [&'a [u8]; 3] {
+    fn request_line_start<'a>(&'a self, request: &Request<'a>) -> [&'a [u8]; 3] {
         let path = if request.target.is_empty() { &self.path } else { self.path.trim_end_matches('/') };
         [request.method, path.as_bytes(), request.target]
     }

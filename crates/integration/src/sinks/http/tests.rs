@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Barrier;
 
 use super::*;
-use crate::component::{Encoder, Origin};
+use crate::component::{Encoder, ResultOrigin};
 use crate::delivery::{Delivery, QueueOptions};
 use crate::form::Params;
 use crate::sinks::mock_server::MockServer;
@@ -29,9 +29,9 @@ fn sink(url: &str) -> Result<HttpSink, String> {
 /// The data of the record for a result whose `x` has this value.
 fn encode(params: Value, x: &str) -> Result<Vec<u8>, String> {
     let params = serde_json::from_value::<Params>(params).unwrap().complete(DATA_TO_WEBSERVER.fields)?;
-    let (encoder, mut data, mut request) = (action::templates(&params)?, Vec::new(), Vec::new());
-    encoder.encode(&rules::Value::object([("x", x.into())]), &Origin::default(), &mut data)?;
-    encoder.constant.complete(&data, &mut request);
+    let (encoder, mut data, mut request) = (action::compile_templates(&params)?, Vec::new(), Vec::new());
+    encoder.encode(&rules::Value::object([("x", x.into())]), &ResultOrigin::default(), &mut data)?;
+    encoder.constant.add_constant_headers(&data, &mut request);
     Ok(request)
 }
 
@@ -84,7 +84,10 @@ fn a_value_cannot_add_or_replace_a_header() {
     }
     assert!(encode(json!({"headers": {"a": "${x}"}}), "1\r\nb: 2").is_err());
     assert!(encode(json!({"headers": {"host": "${x}"}}), "h").is_err());
-    assert!(Head::new("POST", [("a", "1\n")]).is_err() && Head::new("POST", [("a b", "1")]).is_err());
+    assert!(
+        RequestHead::new("POST", [("a", "1\n")]).is_err()
+            && RequestHead::new("POST", [("a b", "1")]).is_err()
+    );
 }
 
 #[test]
@@ -177,7 +180,7 @@ impl Server {
 
 fn record(key: u64, number: u64) -> Record {
     let mut data = Vec::new();
-    Head::new("POST", []).unwrap().encode(&number.to_be_bytes(), &mut data);
+    RequestHead::new("POST", []).unwrap().encode(&number.to_be_bytes(), &mut data);
     Record::new(key, Epoch(0), &data)
 }
 
@@ -240,7 +243,7 @@ fn only_a_status_that_blames_the_request_rejects_it() {
         (&[408, 500], "Failed"),
     ] {
         assert!(
-            statuses.iter().all(|status| format!("{:?}", classify(*status)).starts_with(expected)),
+            statuses.iter().all(|status| format!("{:?}", classify_status(*status)).starts_with(expected)),
             "{expected}"
         );
     }
@@ -254,6 +257,6 @@ async fn a_server_that_was_silent_has_to_answer_a_probe() {
     sink.was_silent.store(true, Ordering::Relaxed);
     assert!(sink.probe().await.is_err());
     server.answer.lock().0 = 501;
-    assert_eq!(sink.probe().await, Ok(crate::delivery::Probed::Answers));
+    assert_eq!(sink.probe().await, Ok(crate::delivery::ProbeResult::Answers));
     assert!(server.requests.lock()[1].starts_with("OPTIONS /in HTTP/1.1"));
 }

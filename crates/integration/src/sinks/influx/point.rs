@@ -1,4 +1,4 @@
-//! Writes a result as one line: `measurement,tag=value field=value time`.
+//! Writes the result of a rule in InfluxDB line protocol: `measurement,tag=value field=value time`.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -6,44 +6,45 @@ use std::io::Write;
 
 use rules::{Escape, Fault, Template, Value};
 
-use super::time::{Times, integer};
-use crate::component::{Encoder, Origin};
+use super::time::{TimestampConverter, to_integer};
+use crate::component::{Encoder, ResultOrigin};
 use crate::form::Params;
-use crate::sinks::data::{Format, Writer};
+use crate::sinks::data::{Format, PartWriter};
 
-/// The server drops a field or a whole point with such a name, and some versions do not report it.
+/// Reserved tag and field names. InfluxDB drops the field or the whole point, and some versions report no error.
 const RESERVED: [&[u8]; 3] = [b"time", b"_field", b"_measurement"];
 
-/// The templates of an action.
-pub(super) struct Point {
+/// The compiled templates of an InfluxDB action, which turn a result into one point.
+pub(super) struct PointTemplate {
     measurement: Slot,
-    tags: Vec<Pair>,
-    fields: Vec<Pair>,
+    tags: Vec<TagOrField>,
+    fields: Vec<TagOrField>,
     timestamp: Slot,
-    /// The placeholders of all [`Slot::Placeholder`] in the order of the line, so that they share one scan of the payload.
+    /// The placeholders of all [`Slot::Placeholder`] in line order, joined in one template so that they share one payload
+    /// scan.
     placeholders: Template,
-    /// For whole numbers without a suffix.
-    whole_numbers: Type,
-    times: Times,
+    /// The field type for integer values whose template has no type suffix.
+    whole_numbers: ValueType,
+    times: TimestampConverter,
 }
 
-struct Pair {
-    /// For errors, such as `fields.celsius`.
+struct TagOrField {
+    /// The name of the tag or field in error messages, such as `fields.celsius`.
     label: String,
     name: Slot,
     value: Slot,
-    kind: Type,
+    kind: ValueType,
 }
 
 enum Slot {
     Constant(Value<'static>),
-    /// Its value keeps its type.
+    /// A single placeholder, whose value keeps its type.
     Placeholder,
     Text(Template),
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Type {
+enum ValueType {
     Tag,
     OfValue,
     Float,
@@ -52,37 +53,37 @@ enum Type {
     String,
 }
 
-/// Fills the slots for one result. They have to be read in order, and each once.
-struct Values<'a, 'i> {
-    /// `None`: each template gets a sample from `placeholders`.
+/// Supplies the values of the slots for one result. Each slot must be read exactly once, in line order.
+struct SlotValues<'a, 'i> {
+    /// The result of the rule. With `None`, each template gets a sample value from `placeholders`.
     result: Option<&'a Value<'a>>,
     placeholders: &'i mut dyn Iterator<Item = Result<Cow<'a, Value<'a>>, Fault>>,
 }
 
-impl Point {
-    pub fn new(params: &Params, resource: &Params) -> Result<Point, String> {
+impl PointTemplate {
+    pub fn new(params: &Params, resource: &Params) -> Result<PointTemplate, String> {
         let mut placeholders = String::new();
-        let point = Point {
+        let point = PointTemplate {
             measurement: Slot::new(params.text("measurement").trim(), &mut placeholders)?,
-            tags: pairs(params, "tags", &mut placeholders)?,
-            fields: pairs(params, "fields", &mut placeholders)?,
+            tags: compile_pairs(params, "tags", &mut placeholders)?,
+            fields: compile_pairs(params, "fields", &mut placeholders)?,
             timestamp: Slot::new(params.text("timestamp").trim(), &mut placeholders)?,
             placeholders: Template::new(&placeholders, Escape::Plain)?,
             whole_numbers: match params.text("int_suffix") {
-                "float" => Type::OfValue,
-                "i" | "int" | "integer" => Type::Integer,
-                _ => Type::Unsigned,
+                "float" => ValueType::OfValue,
+                "i" | "int" | "integer" => ValueType::Integer,
+                _ => ValueType::Unsigned,
             },
-            times: Times::new(params, resource)?,
+            times: TimestampConverter::new(params, resource)?,
         };
-        // A line of samples shows the mistakes in the constant parts.
+        // Writes a test line with sample values, to detect mistakes in the constant parts of the templates.
         let placeholders = &mut (1_000..).map(|number| Ok(Cow::Owned(Value::Int(number))));
-        point.write(&mut Values { result: None, placeholders }, &mut Vec::new())?;
+        point.write(&mut SlotValues { result: None, placeholders }, &mut Vec::new())?;
         Ok(point)
     }
 
-    fn write<'a>(&'a self, values: &mut Values<'a, '_>, out: &mut Vec<u8>) -> Result<(), String> {
-        write_measurement(&*values.of(&self.measurement)?, out)
+    fn write<'a>(&'a self, values: &mut SlotValues<'a, '_>, out: &mut Vec<u8>) -> Result<(), String> {
+        write_measurement(&*values.next_value(&self.measurement)?, out)
             .map_err(|why| format!("measurement: {why}"))?;
         self.write_pairs(&self.tags, values, out)?;
         let fields = out.len();
@@ -90,24 +91,24 @@ impl Point {
         *out.get_mut(fields).ok_or("fields: none has a value")? = b' ';
         let time = self
             .times
-            .nanoseconds(&*values.of(&self.timestamp)?)
+            .nanoseconds(&*values.next_value(&self.timestamp)?)
             .map_err(|why| format!("timestamp: {why}"))?;
         append(format_args!(" {time}"), out);
         Ok(())
     }
 
-    /// Writes each pair behind a comma.
+    /// Writes tags or fields as `name=value`, each preceded by a comma.
     fn write_pairs<'a>(
         &self,
-        pairs: &'a [Pair],
-        values: &mut Values<'a, '_>,
+        pairs: &'a [TagOrField],
+        values: &mut SlotValues<'a, '_>,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let (names_vary, mut names) =
             (pairs.iter().any(|pair| !matches!(pair.name, Slot::Constant(_))), Vec::new());
         for pair in pairs {
-            let (name, value) = (values.of(&pair.name)?, values.of(&pair.value)?);
-            if is_absent(&value) || (pair.kind == Type::Tag && value.as_bytes() == Some(b"")) {
+            let (name, value) = (values.next_value(&pair.name)?, values.next_value(&pair.value)?);
+            if is_absent(&value) || (pair.kind == ValueType::Tag && value.as_bytes() == Some(b"")) {
                 continue;
             }
             let (labelled, start) = (|why: &str| format!("{}: {why}", pair.label), out.len());
@@ -116,7 +117,8 @@ impl Point {
                 return Err(labelled("the point has this name twice"));
             }
             names.extend(names_vary.then_some((start, out.len())));
-            let is_whole = pair.kind == Type::OfValue && matches!(*value, Value::Int(_) | Value::BigInt(_));
+            let is_whole =
+                pair.kind == ValueType::OfValue && matches!(*value, Value::Int(_) | Value::BigInt(_));
             write_value(&value, if is_whole { self.whole_numbers } else { pair.kind }, out)
                 .map_err(labelled)?;
         }
@@ -124,42 +126,42 @@ impl Point {
     }
 }
 
-impl Encoder for Point {
-    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let placeholders = &mut self.placeholders.values(result);
-        Writer::new(Format::Influx, out)
-            .part_with(|out| self.write(&mut Values { result: Some(result), placeholders }, out))
+impl Encoder for PointTemplate {
+    fn encode(&self, result: &Value<'_>, _: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let placeholders = &mut self.placeholders.placeholder_values(result);
+        PartWriter::new(Format::Influx, out)
+            .write_part_with(|out| self.write(&mut SlotValues { result: Some(result), placeholders }, out))
     }
 }
 
-fn pairs(params: &Params, list: &str, placeholders: &mut String) -> Result<Vec<Pair>, String> {
+fn compile_pairs(params: &Params, list: &str, placeholders: &mut String) -> Result<Vec<TagOrField>, String> {
     let pair = |(name, text): (&str, &str)| {
         let (label, name) = (format!("{list}.{name}"), Slot::new(name, placeholders)?);
-        let (text, kind) = if list == "tags" { (text, Type::Tag) } else { without_type(text) };
+        let (text, kind) = if list == "tags" { (text, ValueType::Tag) } else { split_type_marker(text) };
         let value = match (kind, text.parse::<f64>(), text.parse()) {
-            (Type::OfValue, Ok(number), _) if number.is_finite() => Slot::Constant(Value::Float(number)),
-            (Type::OfValue, _, Ok(flag)) => Slot::Constant(Value::Bool(flag)),
+            (ValueType::OfValue, Ok(number), _) if number.is_finite() => Slot::Constant(Value::Float(number)),
+            (ValueType::OfValue, _, Ok(flag)) => Slot::Constant(Value::Bool(flag)),
             _ => Slot::new(text, placeholders)?,
         };
-        Ok(Pair { label, name, value, kind })
+        Ok(TagOrField { label, name, value, kind })
     };
-    // The dashboard of 4.4 stores an empty row of its form.
+    // The dashboard of EMQ X 4.4 also stores the empty row of its form.
     params.pairs(list).filter(|pair| *pair != ("", "")).map(pair).collect()
 }
 
-/// Splits the quotes or the suffix from the template of a field.
-fn without_type(text: &str) -> (&str, Type) {
+/// Removes the quotes or the type suffix from the template of a field, and returns the type that they indicate.
+fn split_type_marker(text: &str) -> (&str, ValueType) {
     if let Some(rest) = text.strip_suffix('f').filter(|rest| is_placeholder(rest)) {
-        return (rest, Type::Float);
+        return (rest, ValueType::Float);
     }
     let number = |suffix| {
         text.strip_suffix(suffix).filter(|rest| is_placeholder(rest) || rest.parse::<i128>().is_ok())
     };
     match (number('i'), number('u'), text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))) {
-        (Some(rest), ..) => (rest, Type::Integer),
-        (_, Some(rest), _) => (rest, Type::Unsigned),
-        (.., Some(rest)) => (rest, Type::String),
-        _ => (text, Type::OfValue),
+        (Some(rest), ..) => (rest, ValueType::Integer),
+        (_, Some(rest), _) => (rest, ValueType::Unsigned),
+        (.., Some(rest)) => (rest, ValueType::String),
+        _ => (text, ValueType::OfValue),
     }
 }
 
@@ -182,8 +184,8 @@ impl Slot {
     }
 }
 
-impl<'a> Values<'a, '_> {
-    fn of(&mut self, slot: &'a Slot) -> Result<Cow<'a, Value<'a>>, String> {
+impl<'a> SlotValues<'a, '_> {
+    fn next_value(&mut self, slot: &'a Slot) -> Result<Cow<'a, Value<'a>>, String> {
         match (slot, self.result) {
             (Slot::Constant(value), _) => Ok(Cow::Borrowed(value)),
             (Slot::Text(template), Some(result)) => {
@@ -196,14 +198,14 @@ impl<'a> Values<'a, '_> {
 }
 
 fn write_measurement(name: &Value<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
-    match &*text(name)? {
+    match &*value_as_text(name)? {
         [b'#', ..] => Err("a name that begins with # would make the line a comment"),
         name => write_unquoted(name, b", ", out),
     }
 }
 
 fn write_name(name: &Value<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
-    let name = text(name)?;
+    let name = value_as_text(name)?;
     if RESERVED.contains(&&*name) {
         return Err("InfluxDB reserves this name");
     }
@@ -211,33 +213,35 @@ fn write_name(name: &Value<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
     write_unquoted(&name, b",= ", out).map(|()| out.push(b'='))
 }
 
-fn write_value(value: &Value<'_>, kind: Type, out: &mut Vec<u8>) -> Result<(), &'static str> {
+fn write_value(value: &Value<'_>, kind: ValueType, out: &mut Vec<u8>) -> Result<(), &'static str> {
     match (kind, value) {
-        (Type::Tag, _) => write_unquoted(&text(value)?, b",= ", out)?,
-        (Type::Float, _) => Value::Float(float(value).ok_or("the value is no number")?).write_json(out),
-        (Type::Integer, _) => {
-            let number: i64 = integer(value).ok_or("the value is no integer of 64 bits")?;
+        (ValueType::Tag, _) => write_unquoted(&value_as_text(value)?, b",= ", out)?,
+        (ValueType::Float, _) => {
+            Value::Float(to_float(value).ok_or("the value is no number")?).write_json(out)
+        }
+        (ValueType::Integer, _) => {
+            let number: i64 = to_integer(value).ok_or("the value is no integer of 64 bits")?;
             append(format_args!("{number}i"), out);
         }
-        (Type::Unsigned, _) => {
-            let number: u64 = integer(value).ok_or("the value is no unsigned integer of 64 bits")?;
+        (ValueType::Unsigned, _) => {
+            let number: u64 = to_integer(value).ok_or("the value is no unsigned integer of 64 bits")?;
             append(format_args!("{number}u"), out);
         }
         (
-            Type::OfValue,
+            ValueType::OfValue,
             Value::Bool(_) | Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Date(_),
         ) => value.write_json(out),
         _ => {
             out.push(b'"');
-            write_escaped(&text(value)?, b"\"\\", out);
+            write_escaped(&value_as_text(value)?, b"\"\\", out);
             out.push(b'"');
         }
     }
     Ok(())
 }
 
-/// Reads a number, also from a text.
-fn float(value: &Value<'_>) -> Option<f64> {
+/// Converts a number or a numeric text to a finite float.
+fn to_float(value: &Value<'_>) -> Option<f64> {
     match value {
         Value::Float(it) => Some(*it),
         Value::Int(it) | Value::Date(it) => Some(*it as f64),
@@ -248,7 +252,7 @@ fn float(value: &Value<'_>) -> Option<f64> {
     }
 }
 
-/// Outside quotes a line end has no escape, and the versions disagree about a backslash before a special character.
+/// Refuses control characters, which have no escape outside quotes, and backslashes that InfluxDB versions read differently.
 fn write_unquoted(text: &[u8], special: &[u8], out: &mut Vec<u8>) -> Result<(), &'static str> {
     if text.is_empty() || text.iter().any(u8::is_ascii_control) {
         return Err("the text is empty or has a control character");
@@ -270,7 +274,7 @@ fn write_escaped(mut text: &[u8], special: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(text);
 }
 
-fn text<'a>(value: &'a Value<'_>) -> Result<Cow<'a, [u8]>, &'static str> {
+fn value_as_text<'a>(value: &'a Value<'_>) -> Result<Cow<'a, [u8]>, &'static str> {
     match value {
         Value::Text(_) => Ok(value.as_str().ok_or("the text is not UTF-8")?.as_bytes().into()),
         _ if is_absent(value) => Err("the name is missing; the rule has to select it"),

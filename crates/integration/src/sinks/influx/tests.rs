@@ -1,18 +1,19 @@
 //! Lines, times, and the answers that the documentation of InfluxDB lists.
 
-use super::point::Point;
+use super::point::PointTemplate;
 use super::*;
 use crate::environment::Environment;
 use crate::sinks::mock_server::{MockServer, params, record};
 
-fn point(changes: Value) -> Result<Point, String> {
+fn point(changes: Value) -> Result<PointTemplate, String> {
     let usual = json!({"measurement": "m", "fields": {"f": "1i"}, "timestamp": "0"});
     let resource = params(BACKEND_INFLUXDB_HTTP.fields, json!({"database": "d"}), changes.clone());
-    Point::new(&params(DATA_TO_INFLUXDB.fields, usual, changes), &resource)
+    PointTemplate::new(&params(DATA_TO_INFLUXDB.fields, usual, changes), &resource)
 }
 
-fn render(point: &Point, payload: &str) -> Result<String, String> {
-    record(point, payload).map(|record| str::from_utf8(line(&record.data).unwrap()).unwrap().to_owned())
+fn render(point: &PointTemplate, payload: &str) -> Result<String, String> {
+    record(point, payload)
+        .map(|record| str::from_utf8(record_line(&record.data).unwrap()).unwrap().to_owned())
 }
 
 #[test]
@@ -133,5 +134,5 @@ async fn only_an_answer_that_blames_a_point_rejects_it() {
     assert_eq!(sink.check().await, Ok(()));
     assert!(sink.probe().await.is_err() && server.requests.lock().last().unwrap().ends_with("m f=1i 0"));
     *server.answer.lock() = (204, String::new());
-    assert_eq!(sink.probe().await, Ok(crate::delivery::Probed::Writes));
+    assert_eq!(sink.probe().await, Ok(crate::delivery::ProbeResult::Writes));
 }

@@ -8,23 +8,24 @@ use rules::Value;
 
 use crate::form::Params;
 
-/// The columns with the time of the node. They count milliseconds, in which a client can publish many messages.
+/// The placeholders for the node's own timestamps. They have millisecond precision, so several messages may share a value.
 const NODE_TIMES: [&str; 2] = ["${timestamp}", "${publish_received_at}"];
-/// A clock that is set back by more nanoseconds is followed.
+/// If the system clock is set back by more nanoseconds than this, the timestamps of points go back with it.
 const STEP_BACK_MAX: i64 = 1_000_000_000;
 
-/// The latest result of [`now`]. Several actions may write to one series.
+/// The latest result of [`unique_now_ns`]. It is global, because several actions may write to the same series.
 static LAST: AtomicI64 = AtomicI64::new(0);
 
-pub(super) struct Times {
+pub(super) struct TimestampConverter {
     /// Nanoseconds in one unit of the precision.
     unit: i64,
-    /// Fills the digits below the precision. It starts at random, as other nodes count too.
+    /// A counter that fills the digits below the precision. It starts at a random value, to avoid collisions with other
+    /// nodes.
     counter: Option<AtomicU64>,
 }
 
-impl Times {
-    pub fn new(params: &Params, resource: &Params) -> Result<Times, String> {
+impl TimestampConverter {
+    pub fn new(params: &Params, resource: &Params) -> Result<TimestampConverter, String> {
         let unit = match resource.text("precision") {
             "ns" => 1,
             "us" | "u" => 1_000,
@@ -42,28 +43,28 @@ impl Times {
             (mode, _) => mode == "keep_all",
         };
         let start = u64::from_ne_bytes(platform::random::bytes()) / 2;
-        Ok(Times { unit, counter: keeps_all.then(|| start.into()) })
+        Ok(TimestampConverter { unit, counter: keeps_all.then(|| start.into()) })
     }
 
-    /// Converts the value of `timestamp`.
+    /// Converts the value of the parameter `timestamp` to nanoseconds since 1970.
     pub fn nanoseconds(&self, value: &Value<'_>) -> Result<i64, &'static str> {
         let (units, rest) = match value {
-            Value::Missing | Value::Null => return Ok(now()),
-            Value::Text(text) if text.is_empty() => return Ok(now()),
+            Value::Missing | Value::Null => return Ok(unique_now_ns()),
+            Value::Text(text) if text.is_empty() => return Ok(unique_now_ns()),
             Value::Float(it) if it.fract() != 0.0 => (*it as i64, (it.fract() * self.unit as f64) as i64),
-            _ => (integer(value).ok_or("the value is no number")?, self.filler()),
+            _ => (to_integer(value).ok_or("the value is no number")?, self.next_sub_precision_offset()),
         };
         let time = units.checked_mul(self.unit).and_then(|time| time.checked_add(rest));
         time.ok_or("the time is not between the years 1678 and 2261; check the precision of the resource")
     }
 
-    fn filler(&self) -> i64 {
+    fn next_sub_precision_offset(&self) -> i64 {
         self.counter.as_ref().map_or(0, |counter| (counter.fetch_add(1, Relaxed) % self.unit as u64) as i64)
     }
 }
 
-/// Returns a new time at each call, also if the clock is coarse.
-fn now() -> i64 {
+/// Returns the current time in nanoseconds. Each call returns a different value, even if the clock is coarse.
+fn unique_now_ns() -> i64 {
     let clock = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as i64;
     let next = |last: i64| if (0..STEP_BACK_MAX).contains(&(last - clock)) { last + 1 } else { clock };
     let mut last = LAST.load(Relaxed);
@@ -73,8 +74,8 @@ fn now() -> i64 {
     next(last)
 }
 
-/// Reads a whole number, also from a text or a decimal.
-pub(super) fn integer<T: TryFrom<i128>>(value: &Value<'_>) -> Option<T> {
+/// Converts an integer, a numeric text or a float without a fraction to an integer.
+pub(super) fn to_integer<T: TryFrom<i128>>(value: &Value<'_>) -> Option<T> {
     let number = match value {
         Value::Int(it) | Value::Date(it) => i128::from(*it),
         Value::Float(it) if it.fract() == 0.0 => *it as i128,

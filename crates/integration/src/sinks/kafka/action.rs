@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use connectors::kafka::{Acks, Cluster, ProducerOptions, Strategy};
+use connectors::kafka::{Acks, Cluster, PartitionStrategy, ProducerOptions};
 use rules::{Escape, Template, Value};
 
 use super::headers::Headers;
-use super::mark::Mark;
+use super::mark::OriginMarker;
 use super::producing::KafkaSink;
 use super::resource::{BRIDGE_KAFKA, check_topic, cluster, producer_options, servers};
-use crate::component::{ActionType, Behaviour, Encoder, Origin};
+use crate::component::{ActionType, Behaviour, Encoder, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::Environment;
-use crate::form::{Field, Kind, Params};
-use crate::sinks::data::{Format, Writer};
+use crate::form::{Field, FieldKind, Params};
+use crate::sinks::data::{Format, PartWriter};
 
 #[rustfmt::skip]
 pub const DATA_TO_KAFKA: ActionType = ActionType {
@@ -26,34 +26,34 @@ pub const DATA_TO_KAFKA: ActionType = ActionType {
     description: ["Writes each result to a Kafka topic.", "将每个结果写入 Kafka 主题。"],
     resource_types: &[BRIDGE_KAFKA.name],
     fields: &[
-        Field::new("topic", Kind::Text, ["Kafka topic", "Kafka 主题"], ["A name or a template.", "名称或模板。"]).required(),
-        Field::new("payload_tmpl", Kind::LongText, ["Value", "消息内容"],
+        Field::new("topic", FieldKind::Text, ["Kafka topic", "Kafka 主题"], ["A name or a template.", "名称或模板。"]).required(),
+        Field::new("payload_tmpl", FieldKind::LongText, ["Value", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
-        Field::new("key", Kind::Text, ["Key", "消息键"],
+        Field::new("key", FieldKind::Text, ["Key", "消息键"],
             ["`none`, `topic`, `clientid`, `username` or a template.", "`none`、`topic`、`clientid`、`username` 或模板。"]).default("none"),
-        Field::new("strategy", Kind::Choice(&["random", "roundrobin", "key_dispatch", "first_key_dispatch"]), ["Partition", "分区策略"],
+        Field::new("strategy", FieldKind::Choice(&["random", "roundrobin", "key_dispatch", "first_key_dispatch"]), ["Partition", "分区策略"],
             ["Only `key_dispatch` keeps the order. `first_key_dispatch` is its older name.", "只有 `key_dispatch` 保持顺序。`first_key_dispatch` 是其旧名称。"]).default("random"),
-        Field::new("required_acks", Kind::Choice(&["all_isr", "leader_only", "none"]), ["Acknowledgements", "确认方式"],
+        Field::new("required_acks", FieldKind::Choice(&["all_isr", "leader_only", "none"]), ["Acknowledgements", "确认方式"],
             ["The brokers that have a record when it counts as delivered.", "记录被视为已送达时，须已收到它的 broker。"]).default("all_isr"),
-        Field::new("type", Kind::Choice(&["async", "sync"]), ["Type", "类型"],
+        Field::new("type", FieldKind::Choice(&["async", "sync"]), ["Type", "类型"],
             ["`sync` delays the PUBACK until Kafka has answered.", "`sync` 将 PUBACK 推迟到 Kafka 应答之后。"]).default("async"),
-        Field::new("kafka_headers", Kind::Text, ["Headers", "消息头"],
+        Field::new("kafka_headers", FieldKind::Text, ["Headers", "消息头"],
             ["A placeholder for an object or for an array of `{key, value}`, such as `${pub_props.User-Property}`.",
              "指向对象或 `{key, value}` 数组的占位符，例如 `${pub_props.User-Property}`。"]),
-        Field::new("kafka_ext_headers", Kind::Rows(&[
-                Field::new("key", Kind::Text, ["Name", "名称"], ["A template.", "模板。"]).required(),
-                Field::new("value", Kind::Text, ["Value", "值"], ["A template.", "模板。"]).default(""),
+        Field::new("kafka_ext_headers", FieldKind::Rows(&[
+                Field::new("key", FieldKind::Text, ["Name", "名称"], ["A template.", "模板。"]).required(),
+                Field::new("value", FieldKind::Text, ["Value", "值"], ["A template.", "模板。"]).default(""),
             ]), ["Further headers", "附加消息头"], ["Names and values are templates.", "名称和值均为模板。"]).default("[]"),
-        Field::new("kafka_header_value_encode_mode", Kind::Choice(&["NONE", "JSON"]), ["Encoding of headers", "消息头编码"],
+        Field::new("kafka_header_value_encode_mode", FieldKind::Choice(&["NONE", "JSON"]), ["Encoding of headers", "消息头编码"],
             ["`NONE` writes values as text, and leaves out objects and arrays.", "`NONE` 以文本写入值，并略去对象和数组。"]).default("NONE"),
-        Field::new("cache_mode", Kind::Choice(&["Memory", "Disk", "Memory+Disk"]), ["Cache mode", "缓存模式"],
+        Field::new("cache_mode", FieldKind::Choice(&["Memory", "Disk", "Memory+Disk"]), ["Cache mode", "缓存模式"],
             ["The place of the buffer, unless `buffer_mode` is set. `Memory+Disk` is `Disk`.", "缓冲区的位置，除非设置了 `buffer_mode`。`Memory+Disk` 等同于 `Disk`。"]).default("Memory"),
-        Field::new("max_total_bytes", Kind::Bytes, ["Cache size", "缓存大小"],
+        Field::new("max_total_bytes", FieldKind::Bytes, ["Cache size", "缓存大小"],
             ["The limit of the buffer, unless `max_buffer_bytes` is set.", "缓冲区的上限，除非设置了 `max_buffer_bytes`。"]).default("2GB"),
-        Field::new("partition_count_refresh_interval", Kind::Duration, ["Partition refresh", "分区刷新间隔"],
+        Field::new("partition_count_refresh_interval", FieldKind::Duration, ["Partition refresh", "分区刷新间隔"],
             ["New partitions are found at this interval, at least each hour.", "按此间隔发现新分区，至少每小时一次。"]).default("60s"),
-        Field::new("max_buffer_bytes", Kind::Bytes, ["Buffer size", "缓冲区大小"], ["Empty: `max_total_bytes`.", "留空则使用 `max_total_bytes`。"]).advanced(),
-        Field::new("segments_bytes", Kind::Bytes, ["Segment size", "分段大小"],
+        Field::new("max_buffer_bytes", FieldKind::Bytes, ["Buffer size", "缓冲区大小"], ["Empty: `max_total_bytes`.", "留空则使用 `max_total_bytes`。"]).advanced(),
+        Field::new("segments_bytes", FieldKind::Bytes, ["Segment size", "分段大小"],
             ["No effect: a file of the buffer has about 1 MB.", "不起作用：缓冲区的每个文件约为 1 MB。"]).default("100MB").advanced(),
     ],
     behaviour: Behaviour::Send(compile),
@@ -61,20 +61,20 @@ pub const DATA_TO_KAFKA: ActionType = ActionType {
 
 const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
-struct Produce {
-    /// `None` while this node lacks a file of the resource. Records wait then.
+struct KafkaEncoder {
+    /// The Kafka cluster. `None` while this node lacks a file of the resource, in which case records stay buffered.
     cluster: Option<Cluster>,
     options: ProducerOptions,
-    mark: Mark,
+    mark: OriginMarker,
     topic: Template,
-    /// Internal topics begin with `_`. Only the author of the rule may choose one.
+    /// Whether the topic may begin with `_`, as internal topics do. Only the rule's author may choose that, not a device.
     allows_internal_topic: bool,
-    key: Key,
+    key: KeySource,
     value: Template,
     headers: Headers,
 }
 
-enum Key {
+enum KeySource {
     None,
     ClientId,
     Topic,
@@ -88,23 +88,23 @@ pub(super) fn compile(
     environment: &Environment,
 ) -> Result<Box<dyn Encoder>, String> {
     let key = match params.text("key") {
-        "" | "none" => Key::None,
-        "clientid" => Key::ClientId,
-        "topic" => Key::Topic,
-        "username" => Key::Username,
-        text => Key::Template(Template::new(text, Escape::Plain)?),
+        "" | "none" => KeySource::None,
+        "clientid" => KeySource::ClientId,
+        "topic" => KeySource::Topic,
+        "username" => KeySource::Username,
+        text => KeySource::Template(Template::new(text, Escape::Plain)?),
     };
-    let options = options(params, resource)?;
-    if options.strategy == Strategy::Key && matches!(key, Key::None) {
+    let options = action_producer_options(params, resource)?;
+    if options.strategy == PartitionStrategy::Key && matches!(key, KeySource::None) {
         return Err("key_dispatch needs a key".into());
     }
     let name = params.text("topic").trim();
     let (topic, mut sample) = (Template::new(name, Escape::Plain)?, Vec::new());
     topic.render(&Value::Missing, &mut sample).and_then(|()| check_topic(&sample))?;
-    Ok(Box::new(Produce {
+    Ok(Box::new(KafkaEncoder {
         cluster: cluster(resource, environment).ok(),
         options,
-        mark: Mark::new(&servers(resource)?),
+        mark: OriginMarker::new(&servers(resource)?),
         topic,
         allows_internal_topic: name.starts_with('_'),
         key,
@@ -113,7 +113,7 @@ pub(super) fn compile(
     }))
 }
 
-fn options(params: &Params, resource: &Params) -> Result<ProducerOptions, String> {
+fn action_producer_options(params: &Params, resource: &Params) -> Result<ProducerOptions, String> {
     Ok(ProducerOptions {
         acks: match params.text("required_acks") {
             "none" if params.is_at_least_once() => {
@@ -124,9 +124,9 @@ fn options(params: &Params, resource: &Params) -> Result<ProducerOptions, String
             _ => Acks::All,
         },
         strategy: match params.text("strategy") {
-            "random" => Strategy::Random,
-            "roundrobin" => Strategy::RoundRobin,
-            _ => Strategy::Key,
+            "random" => PartitionStrategy::Random,
+            "roundrobin" => PartitionStrategy::RoundRobin,
+            _ => PartitionStrategy::Key,
         },
         refresh_interval: match params.duration("partition_count_refresh_interval") {
             Duration::ZERO => REFRESH_INTERVAL_MAX,
@@ -138,16 +138,16 @@ fn options(params: &Params, resource: &Params) -> Result<ProducerOptions, String
     })
 }
 
-impl Encoder for Produce {
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut parts = Writer::new(Format::Kafka, out);
-        parts.part_with(|out| self.write_topic(result, origin, out))?;
-        parts.part_with(|out| self.key.write(result, origin, out))?;
-        parts.part_with(|out| self.value.render(result, out))?;
+impl Encoder for KafkaEncoder {
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut parts = PartWriter::new(Format::Kafka, out);
+        parts.write_part_with(|out| self.write_topic(result, origin, out))?;
+        parts.write_part_with(|out| self.key.write(result, origin, out))?;
+        parts.write_part_with(|out| self.value.render(result, out))?;
         self.headers.write(result, origin, &mut parts)
     }
 
-    fn details(&self, data: &[u8]) -> serde_json::Value {
+    fn record_details(&self, data: &[u8]) -> serde_json::Value {
         let Some(record) = super::producing::decode(data, 0) else { return serde_json::Value::Null };
         let headers: serde_json::Value =
             record.headers.map(|(name, value)| (name, String::from_utf8_lossy(value))).collect();
@@ -161,8 +161,13 @@ impl Encoder for Produce {
     }
 }
 
-impl Produce {
-    fn write_topic(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+impl KafkaEncoder {
+    fn write_topic(
+        &self,
+        result: &Value<'_>,
+        origin: &ResultOrigin<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let start = out.len();
         self.topic.render(result, out)?;
         let topic = &out[start..];
@@ -176,15 +181,15 @@ impl Produce {
     }
 }
 
-impl Key {
-    /// The rule need not select the client id or the topic.
-    fn write(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+impl KeySource {
+    /// Writes the Kafka key. The client id or the topic is taken from the event if the rule does not select it.
+    fn write(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let (column, of_event) = match self {
-            Key::None => return Ok(()),
-            Key::Template(template) => return template.render(result, out),
-            Key::ClientId => ("clientid", origin.client_id),
-            Key::Topic => ("topic", origin.message.map_or("", |message| message.topic)),
-            Key::Username => ("username", ""),
+            KeySource::None => return Ok(()),
+            KeySource::Template(template) => return template.render(result, out),
+            KeySource::ClientId => ("clientid", origin.client_id),
+            KeySource::Topic => ("topic", origin.message.map_or("", |message| message.topic)),
+            KeySource::Username => ("username", ""),
         };
         match result.get(column) {
             None | Some(Value::Missing) => out.extend_from_slice(of_event.as_bytes()),

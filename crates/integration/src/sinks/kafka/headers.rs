@@ -4,22 +4,22 @@ use std::io::Write;
 
 use rules::{Escape, Template, Value};
 
-use crate::component::Origin;
+use crate::component::ResultOrigin;
 use crate::form::Params;
-use crate::sinks::data::Writer;
+use crate::sinks::data::PartWriter;
 
 const RECORD_ID: &str = "record_id";
 
 pub struct Headers {
-    /// `kafka_headers`.
+    /// The parameter `kafka_headers`: a placeholder for an object or an array of headers.
     collection: Option<Template>,
-    /// `kafka_ext_headers`.
-    single: Vec<(Name, Template)>,
+    /// The parameter `kafka_ext_headers`: individual headers, with their names and value templates.
+    single: Vec<(HeaderName, Template)>,
     is_json: bool,
     has_record_id: bool,
 }
 
-enum Name {
+enum HeaderName {
     Constant(String),
     Template(Template),
 }
@@ -33,8 +33,8 @@ impl Headers {
         }
         let header = |row: Params| {
             let name = match row.text("key") {
-                text if text.contains("${") => Name::Template(template(text)?),
-                text => Name::Constant(text.to_owned()),
+                text if text.contains("${") => HeaderName::Template(template(text)?),
+                text => HeaderName::Constant(text.to_owned()),
             };
             Ok((name, template(row.text("value"))?))
         };
@@ -49,12 +49,14 @@ impl Headers {
     pub fn write(
         &self,
         result: &Value<'_>,
-        origin: &Origin<'_>,
-        parts: &mut Writer<'_>,
+        origin: &ResultOrigin<'_>,
+        parts: &mut PartWriter<'_>,
     ) -> Result<(), String> {
         if self.has_record_id {
-            parts.part(RECORD_ID.as_bytes());
-            parts.part_with(|out| write!(out, "{}", origin.record_id)).map_err(|why| why.to_string())?;
+            parts.write_part(RECORD_ID.as_bytes());
+            parts
+                .write_part_with(|out| write!(out, "{}", origin.record_id))
+                .map_err(|why| why.to_string())?;
         }
         if let Some(collection) = &self.collection {
             self.write_collection(&collection.value(result)?, parts)?;
@@ -62,54 +64,60 @@ impl Headers {
         for (name, value) in &self.single {
             let value = value.value(result)?;
             match name {
-                Name::Constant(name) => self.write_one(name, &value, parts),
-                Name::Template(name) => match name.value(result)? {
+                HeaderName::Constant(name) => self.write_header(name, &value, parts),
+                HeaderName::Template(name) => match name.value(result)? {
                     Value::Missing => {}
-                    name => self.write_chosen(&name.to_text(), &value, parts)?,
+                    name => self.write_untrusted_header(&name.to_text(), &value, parts)?,
                 },
             }
         }
         Ok(())
     }
 
-    fn write_collection(&self, collection: &Value<'_>, parts: &mut Writer<'_>) -> Result<(), String> {
+    fn write_collection(&self, collection: &Value<'_>, parts: &mut PartWriter<'_>) -> Result<(), String> {
         let wrong = "kafka_headers is neither an object nor an array of {key, value}";
         match collection {
             Value::Missing | Value::Null => Ok(()),
             Value::Object(members) => {
-                members.iter().try_for_each(|(name, value)| self.write_chosen(name, value, parts))
+                members.iter().try_for_each(|(name, value)| self.write_untrusted_header(name, value, parts))
             }
             Value::Array(pairs) => pairs.iter().try_for_each(|pair| {
                 let (name, value) = pair.get("key").zip(pair.get("value")).ok_or(wrong)?;
-                self.write_chosen(&name.to_text(), value, parts)
+                self.write_untrusted_header(&name.to_text(), value, parts)
             }),
             _ => Err(wrong.into()),
         }
     }
 
-    /// A device may have chosen this name. It is left out if the action sets it, as a consumer would trust the second value.
-    fn write_chosen(&self, name: &[u8], value: &Value<'_>, parts: &mut Writer<'_>) -> Result<(), String> {
-        // Clients in C end a name at U+0000.
+    /// Writes a header whose name a device may control. Skips names that the action sets, as consumers would trust the
+    /// second value.
+    fn write_untrusted_header(
+        &self,
+        name: &[u8],
+        value: &Value<'_>,
+        parts: &mut PartWriter<'_>,
+    ) -> Result<(), String> {
+        // Kafka clients written in C would cut a header name off at U+0000.
         let name = str::from_utf8(name).ok().filter(|name| !name.contains('\0'));
         let name = name.ok_or("the name of a Kafka header is not UTF-8, or has U+0000")?;
         let is_taken = (self.has_record_id && name == RECORD_ID)
-            || self.single.iter().any(|(own, _)| matches!(own, Name::Constant(own) if own == name));
+            || self.single.iter().any(|(own, _)| matches!(own, HeaderName::Constant(own) if own == name));
         if !is_taken {
-            self.write_one(name, value, parts);
+            self.write_header(name, value, parts);
         }
         Ok(())
     }
 
-    fn write_one(&self, name: &str, value: &Value<'_>, parts: &mut Writer<'_>) {
+    fn write_header(&self, name: &str, value: &Value<'_>, parts: &mut PartWriter<'_>) {
         match (value, self.is_json) {
             (Value::Missing, _) | (Value::Object(_) | Value::Array(_), false) => {}
             (_, true) => {
-                parts.part(name.as_bytes());
-                parts.part_with(|out| value.write_json(out));
+                parts.write_part(name.as_bytes());
+                parts.write_part_with(|out| value.write_json(out));
             }
             (_, false) => {
-                parts.part(name.as_bytes());
-                parts.part(&value.to_text());
+                parts.write_part(name.as_bytes());
+                parts.write_part(&value.to_text());
             }
         }
     }

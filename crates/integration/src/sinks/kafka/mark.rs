@@ -1,22 +1,24 @@
-//! The mark of a message that came from Kafka. It follows the publisher's name, as that of a bridge does (ADR 0041).
+//! Marks a message that came from Kafka, to prevent loops. As for bridges, the marker is a suffix of the publisher name (ADR
+//! 0041).
 
 use config::ServerAddress;
 use mqtt::MessageRef;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The client id that rules see, and the number of this format. The hash of the servers and the topic follow.
+/// The client id that rules see, and the version of the marker format. A hash of the servers and the Kafka topic are
+/// appended.
 const PREFIX: &str = "kafka_consumer\u{0}1";
 
-/// The marks of one cluster.
-pub struct Mark(String);
+/// The origin marker for the messages from one Kafka cluster.
+pub struct OriginMarker(String);
 
-impl Mark {
-    pub fn new(servers: &[ServerAddress]) -> Mark {
+impl OriginMarker {
+    pub fn new(servers: &[ServerAddress]) -> OriginMarker {
         let hashes = servers.iter().map(|server| xxh3_64(server.to_string().to_lowercase().as_bytes()));
-        Mark(format!("{PREFIX}{:016x}", hashes.fold(0, u64::wrapping_add)))
+        OriginMarker(format!("{PREFIX}{:016x}", hashes.fold(0, u64::wrapping_add)))
     }
 
-    /// Returns the publisher of the messages from a topic.
+    /// Returns the publisher name, with the marker, for messages from a Kafka topic.
     pub fn publisher(&self, topic: &str) -> String {
         format!("{}{topic}", self.0)
     }

@@ -1,51 +1,52 @@
-//! Sends records to Kafka. Their parts are topic, key (empty: none) and value, and then the name and value of each header.
+//! Sends records to Kafka. The parts of a record are topic, key (empty if none), value, and the name and value of each
+//! header.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use connectors::kafka::{Cluster, Outgoing, Probe, Producer, ProducerOptions, Report};
+use connectors::kafka::{Cluster, DeliveryReport, HealthCheck, OutgoingMessage, Producer, ProducerOptions};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
-use crate::sinks::data::{FOREIGN, Format, Reader};
-use crate::sinks::witness::Witness;
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
+use crate::sinks::data::{FOREIGN, Format, PartReader};
+use crate::sinks::witness::LastDelivered;
 
-/// Lanes share the connections, so only `batch_pool_size` needs to limit them.
+/// Maximum number of parallel batches. They share the connections, so in practice only `batch_pool_size` limits them.
 const LANES_MAX: usize = 64;
-/// A missing topic is not tried again for so long. Each attempt costs a new producer, which delays the other topics.
+/// Time before a missing topic is tried again. Each attempt needs a new producer, which delays the other topics.
 const MISSING_FOR: Duration = Duration::from_secs(1);
 
 pub struct KafkaSink {
     producer: Producer,
-    probe: Probe,
-    /// A topic.
-    witness: Witness,
-    /// Topics with the time and the cause of their failure.
+    probe: HealthCheck,
+    /// The topic of the last delivered record, which a probe looks up.
+    witness: LastDelivered,
+    /// The topics that were not found, each with the time and the error of the failed attempt.
     missing: Mutex<HashMap<String, (Instant, String)>>,
 }
 
 impl KafkaSink {
     pub fn new(cluster: Cluster, options: ProducerOptions) -> KafkaSink {
-        let (producer, probe) = (Producer::new(cluster.clone(), options), Probe::new(cluster, &[]));
-        KafkaSink { producer, probe, witness: Witness::default(), missing: Mutex::default() }
+        let (producer, probe) = (Producer::new(cluster.clone(), options), HealthCheck::new(cluster, &[]));
+        KafkaSink { producer, probe, witness: LastDelivered::default(), missing: Mutex::default() }
     }
 
-    /// Returns outcomes for the first messages. `messages` is not empty.
-    async fn produce(&self, messages: &[Outgoing<'_, HeaderParts<'_>>]) -> Vec<Outcome> {
+    /// Sends the messages, and returns outcomes for those at the start that were attempted. `messages` must not be empty.
+    async fn produce(&self, messages: &[OutgoingMessage<'_, HeaderParts<'_>>]) -> Vec<Outcome> {
         let known = {
             let mut missing = self.missing.lock();
             missing.retain(|_, (at, _)| at.elapsed() < MISSING_FOR);
             messages.iter().enumerate().find_map(|(at, it)| Some((at, missing.get(it.topic)?.1.clone())))
         };
         let messages = match known {
-            Some((0, why)) => return vec![self.without_topic(messages[0].topic, why)],
+            Some((0, why)) => return vec![self.missing_topic_outcome(messages[0].topic, why)],
             Some((at, _)) => &messages[..at],
             None => messages,
         };
         let reports = self.producer.send(messages).await;
-        if let Some(last) = reports.iter().rposition(|report| *report == Report::Delivered) {
-            self.witness.keep(messages[last].topic.as_bytes());
+        if let Some(last) = reports.iter().rposition(|report| *report == DeliveryReport::Delivered) {
+            self.witness.remember(messages[last].topic.as_bytes());
         }
         reports
             .into_iter()
@@ -54,23 +55,23 @@ impl KafkaSink {
             .collect()
     }
 
-    fn outcome(&self, report: Report, topic: &str) -> Outcome {
+    fn outcome(&self, report: DeliveryReport, topic: &str) -> Outcome {
         match report {
-            Report::Delivered => Outcome::Delivered,
-            Report::Unavailable(why) => Outcome::Retry(why),
-            Report::TimedOut(why) => Outcome::Failed(why),
-            Report::Failed(why) => Outcome::Blocked(why),
-            Report::NoTopic(why) => {
+            DeliveryReport::Delivered => Outcome::Delivered,
+            DeliveryReport::Unavailable(why) => Outcome::Retry(why),
+            DeliveryReport::TimedOut(why) => Outcome::Failed(why),
+            DeliveryReport::Failed(why) => Outcome::Blocked(why),
+            DeliveryReport::NoTopic(why) => {
                 self.missing.lock().insert(topic.to_owned(), (Instant::now(), why.clone()));
-                self.without_topic(topic, why)
+                self.missing_topic_outcome(topic, why)
             }
-            Report::Refused(why) => Outcome::Rejected(why),
-            Report::Skipped => Outcome::Skipped,
+            DeliveryReport::Refused(why) => Outcome::Rejected(why),
+            DeliveryReport::Skipped => Outcome::Skipped,
         }
     }
 
-    /// A missing topic is the choice of its record only if the action has written to another one.
-    fn without_topic(&self, topic: &str, why: String) -> Outcome {
+    /// The outcome for a missing topic. The record is blamed only if the action has already written to a different topic.
+    fn missing_topic_outcome(&self, topic: &str, why: String) -> Outcome {
         match self.witness.data() {
             Some(other) if other != topic.as_bytes() => Outcome::Failed(why),
             _ => Outcome::Blocked(why),
@@ -96,14 +97,14 @@ impl Sink for KafkaSink {
         Box::pin(self.probe.check())
     }
 
-    /// The topic of the last delivered record has to exist still.
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    /// Checks that the topic of the last delivered record still exists.
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         let topics = Vec::from_iter(self.witness.data().and_then(|topic| String::from_utf8(topic).ok()));
-        Box::pin(async move { self.probe.check_topics(&topics).await.map(|()| Probed::Answers) })
+        Box::pin(async move { self.probe.check_topics(&topics).await.map(|()| ProbeResult::Answers) })
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: LANES_MAX, batch_max: usize::MAX, order: Order::ByLane }
+        SinkLimits { lanes: LANES_MAX, batch_max: usize::MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> Value {
@@ -114,7 +115,7 @@ impl Sink for KafkaSink {
 }
 
 #[derive(Clone)]
-pub struct HeaderParts<'a>(Reader<'a>);
+pub struct HeaderParts<'a>(PartReader<'a>);
 
 impl<'a> Iterator for HeaderParts<'a> {
     type Item = (&'a str, &'a [u8]);
@@ -124,9 +125,9 @@ impl<'a> Iterator for HeaderParts<'a> {
     }
 }
 
-pub fn decode(data: &[u8], timestamp: i64) -> Option<Outgoing<'_, HeaderParts<'_>>> {
-    let mut parts = Reader::new(Format::Kafka, data)?;
+pub fn decode(data: &[u8], timestamp: i64) -> Option<OutgoingMessage<'_, HeaderParts<'_>>> {
+    let mut parts = PartReader::new(Format::Kafka, data)?;
     let (topic, key, value) = (parts.next_text()?, parts.next()?, parts.next()?);
     let key = Some(key).filter(|key| !key.is_empty());
-    Some(Outgoing { topic, key, value, headers: HeaderParts(parts), timestamp })
+    Some(OutgoingMessage { topic, key, value, headers: HeaderParts(parts), timestamp })
 }

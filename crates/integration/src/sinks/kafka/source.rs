@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connectors::kafka::{Cluster, Consumer, Event, Group, Incoming, Probe};
+use connectors::kafka::{Cluster, Consumer, ConsumerGroupOptions, Event, HealthCheck, IncomingMessage};
 use mqtt::{Message, MessageRef, Properties, QoS};
 use parking_lot::Mutex;
 use rules::{Escape, Template, Value};
 
-use super::mark::Mark;
+use super::mark::OriginMarker;
 use super::resource::{
     BRIDGE_KAFKA, BROKER_NAME, KEEPALIVE, MECHANISM, REQUEST_TIMEOUT, SERVERS, USERNAME, check_topic,
     cluster, servers,
@@ -17,9 +17,9 @@ use super::resource::{
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, VERIFY};
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 use crate::sinks::servers::{PASSWORD, SSL};
-use crate::source::{self, Inlet, Source};
+use crate::source::{self, Source, SourceChannel};
 
 #[rustfmt::skip]
 pub const KAFKA_CONSUMER: ResourceType = ResourceType {
@@ -29,37 +29,37 @@ pub const KAFKA_CONSUMER: ResourceType = ResourceType {
     description: ["Publishes the records of Kafka topics here. It needs no rule.", "将 Kafka 主题中的记录发布到本集群，无需规则。"],
     fields: &[
         SERVERS,
-        Field::new("group_id", Kind::Text, ["Consumer group", "消费者组"],
+        Field::new("group_id", FieldKind::Text, ["Consumer group", "消费者组"],
             ["Kafka keeps the position under this name.", "Kafka 以此名称保存消费位置。"]).default("flockmq").required(),
-        Field::new("topic_mapping", Kind::Rows(&[
-                Field::new("kafka_topic", Kind::Text, ["Kafka topic", "Kafka 主题"], ["A name.", "名称。"]).required(),
-                Field::new("mqtt_topic", Kind::Text, ["MQTT topic", "MQTT 主题"], ["A template.", "模板。"]).required(),
-                Field::new("qos", Kind::Number(0, 2), ["QoS", "QoS"], ["0, 1 or 2.", "0、1 或 2。"]).default("1"),
-                Field::new("payload_tmpl", Kind::Text, ["Payload", "消息内容"],
+        Field::new("topic_mapping", FieldKind::Rows(&[
+                Field::new("kafka_topic", FieldKind::Text, ["Kafka topic", "Kafka 主题"], ["A name.", "名称。"]).required(),
+                Field::new("mqtt_topic", FieldKind::Text, ["MQTT topic", "MQTT 主题"], ["A template.", "模板。"]).required(),
+                Field::new("qos", FieldKind::Number(0, 2), ["QoS", "QoS"], ["0, 1 or 2.", "0、1 或 2。"]).default("1"),
+                Field::new("payload_tmpl", FieldKind::Text, ["Payload", "消息内容"],
                     ["A template. Empty: the whole record as JSON.", "模板。留空则发送 JSON 格式的完整记录。"]).default("${value}"),
             ]), ["Topics", "主题映射"],
             ["Templates have `key`, `value`, `headers`, `topic`, `partition`, `offset` and `ts`.",
              "模板可使用 `key`、`value`、`headers`、`topic`、`partition`、`offset` 和 `ts`。"]).required(),
-        Field::new("offset_reset_policy", Kind::Choice(&["latest", "earliest"]), ["Start", "起始位置"],
+        Field::new("offset_reset_policy", FieldKind::Choice(&["latest", "earliest"]), ["Start", "起始位置"],
             ["The position in a partition for which the group has no valid one.", "消费者组在分区中没有有效位置时的起点。"]).default("latest"),
         MECHANISM, USERNAME, PASSWORD, KEEPALIVE, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, BROKER_NAME, REQUEST_TIMEOUT,
     ],
     open,
 };
 
-/// After a fatal error of the consumer.
+/// Delay before the Kafka consumer is restarted after a fatal error.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
 
 struct KafkaSource {
     cluster: Cluster,
-    group: Group,
-    mappings: Arc<[Mapping]>,
-    probe: Probe,
-    /// The reason for which this node is no working member.
+    group: ConsumerGroupOptions,
+    mappings: Arc<[TopicMapping]>,
+    probe: HealthCheck,
+    /// The error that keeps this node from working as a member of the consumer group.
     refusal: Mutex<Option<String>>,
 }
 
-struct Mapping {
+struct TopicMapping {
     kafka_topic: String,
     publisher: String,
     topic: Template,
@@ -68,12 +68,12 @@ struct Mapping {
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
-    let (cluster, mark) = (cluster(config, environment)?, Mark::new(&servers(config)?));
+    let (cluster, mark) = (cluster(config, environment)?, OriginMarker::new(&servers(config)?));
     let mappings: Result<Arc<[_]>, _> =
-        config.rows("topic_mapping").map(|row| Mapping::new(&row, &mark)).collect();
+        config.rows("topic_mapping").map(|row| TopicMapping::new(&row, &mark)).collect();
     let mappings = mappings.map_err(|why| format!("topic_mapping: {why}"))?;
     let topics = BTreeSet::from_iter(mappings.iter().map(|mapping| mapping.kafka_topic.clone()));
-    let group = Group {
+    let group = ConsumerGroupOptions {
         id: config.text("group_id").trim().to_owned(),
         topics: Vec::from_iter(topics),
         starts_at_end: config.text("offset_reset_policy") == "latest",
@@ -84,20 +84,20 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     if !(1..=255).contains(&group.id.len()) || group.id.contains(char::is_control) {
         return Err("group_id must have 1 to 255 bytes, and no control character".into());
     }
-    let probe = Probe::new(cluster.clone(), &group.topics);
-    Ok(source::resource(KafkaSource { cluster, group, mappings, probe, refusal: Mutex::default() }))
+    let probe = HealthCheck::new(cluster.clone(), &group.topics);
+    Ok(source::into_resource(KafkaSource { cluster, group, mappings, probe, refusal: Mutex::default() }))
 }
 
 impl Source for KafkaSource {
-    fn run<'a>(&'a self, inlet: &'a Arc<Inlet>) -> BoxFuture<'a, ()> {
+    fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             loop {
-                match Consumer::start(&self.cluster, &self.group, self.converter(inlet.clone())) {
-                    Ok(consumer) => self.consume(consumer, inlet).await,
-                    Err(why) => self.set_refusal(Some(why), inlet),
+                match Consumer::start(&self.cluster, &self.group, self.converter(channel.clone())) {
+                    Ok(consumer) => self.consume(consumer, channel).await,
+                    Err(why) => self.set_group_error(Some(why), channel),
                 }
-                inlet.set_active(false);
-                if tokio::time::timeout(RESTART_PAUSE, inlet.ending()).await.is_ok() {
+                channel.set_active(false);
+                if tokio::time::timeout(RESTART_PAUSE, channel.wait_for_stop()).await.is_ok() {
                     return;
                 }
             }
@@ -114,56 +114,58 @@ impl Source for KafkaSource {
 
 impl KafkaSource {
     /// Runs until the source ends or the consumer has failed.
-    async fn consume(&self, mut consumer: Consumer<Message>, inlet: &Inlet) {
+    async fn consume(&self, mut consumer: Consumer<Message>, channel: &SourceChannel) {
         loop {
             let event = tokio::select! {
                 biased;
-                () = inlet.ending() => None,
+                () = channel.wait_for_stop() => None,
                 event = consumer.next() => event,
             };
             match event {
                 None => return consumer.leave().await,
                 Some(Event::Batch(messages)) => {
-                    inlet.publish(&messages).await;
+                    channel.publish(&messages).await;
                     consumer.acknowledge();
-                    self.set_refusal(None, inlet);
+                    self.set_group_error(None, channel);
                 }
                 Some(Event::Assigned(partitions)) => {
-                    inlet.set_active(partitions > 0);
-                    self.set_refusal(None, inlet);
+                    channel.set_active(partitions > 0);
+                    self.set_group_error(None, channel);
                 }
-                Some(Event::Refused(why)) => self.set_refusal(Some(why), inlet),
+                Some(Event::Refused(why)) => self.set_group_error(Some(why), channel),
             }
         }
     }
 
-    fn set_refusal(&self, refusal: Option<String>, inlet: &Inlet) {
+    fn set_group_error(&self, refusal: Option<String>, channel: &SourceChannel) {
         if refusal.is_some() != std::mem::replace(&mut *self.refusal.lock(), refusal).is_some() {
-            inlet.health_has_changed();
+            channel.request_health_check();
         }
     }
 
-    fn converter(&self, inlet: Arc<Inlet>) -> impl FnMut(&Incoming<'_>, &mut Vec<Message>) + use<> {
+    fn converter(
+        &self,
+        channel: Arc<SourceChannel>,
+    ) -> impl FnMut(&IncomingMessage<'_>, &mut Vec<Message>) + use<> {
         let (mappings, mut scratch) = (self.mappings.clone(), Vec::new());
         move |record, messages| {
-            let (columns, Incoming { topic, partition, offset, .. }) = (columns(record), record);
+            let (columns, IncomingMessage { topic, partition, offset, .. }) = (columns(record), record);
             for mapping in mappings.iter().filter(|mapping| mapping.kafka_topic == *topic) {
                 match mapping.message(&columns, &mut scratch) {
                     Ok(message) => messages.push(message),
-                    Err(why) => {
-                        inlet.count_failed(format!("{topic}, partition {partition}, offset {offset}: {why}"))
-                    }
+                    Err(why) => channel
+                        .count_failed(format!("{topic}, partition {partition}, offset {offset}: {why}")),
                 }
             }
         }
     }
 }
 
-impl Mapping {
-    fn new(row: &Params, mark: &Mark) -> Result<Mapping, String> {
+impl TopicMapping {
+    fn new(row: &Params, mark: &OriginMarker) -> Result<TopicMapping, String> {
         let kafka_topic = row.text("kafka_topic").trim();
         check_topic(kafka_topic.as_bytes())?;
-        Ok(Mapping {
+        Ok(TopicMapping {
             kafka_topic: kafka_topic.to_owned(),
             publisher: mark.publisher(kafka_topic),
             topic: Template::new(row.text("mqtt_topic"), Escape::Topic)?,
@@ -192,8 +194,8 @@ impl Mapping {
     }
 }
 
-/// A record without a key or a value has an empty one.
-fn columns<'a>(record: &Incoming<'a>) -> Value<'a> {
+/// The columns of a Kafka record for templates. A missing key or value becomes an empty text.
+fn columns<'a>(record: &IncomingMessage<'a>) -> Value<'a> {
     let text = |bytes: &'a [u8]| Value::Text(bytes.into());
     Value::object([
         ("key", text(record.key.unwrap_or_default())),

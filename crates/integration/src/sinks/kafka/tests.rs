@@ -2,11 +2,11 @@ use mqtt::{Epoch, MessageRef, Properties, QoS};
 use rules::Value;
 use serde_json::{Value as Json, json};
 
-use super::mark::Mark;
+use super::mark::OriginMarker;
 use super::producing::decode;
 use super::*;
 use crate::catalog::fields_of;
-use crate::component::{Origin, ResourceType};
+use crate::component::{ResourceType, ResultOrigin};
 use crate::delivery::{Outcome, Record};
 use crate::environment::Environment;
 use crate::form::Params;
@@ -30,7 +30,7 @@ fn encoded(changes: Json, payload: &str) -> Result<String, String> {
     let params = merged(json!({"$resource": "r", "topic": "t", "payload_tmpl": "v"}), changes);
     let config = config(&BRIDGE_KAFKA, json!({}))?;
     let encoder = action::compile(&params.complete(fields_of(&DATA_TO_KAFKA))?, &config, &environment())?;
-    let publisher = Mark::new(&resource::servers(&config)?).publisher("in");
+    let publisher = OriginMarker::new(&resource::servers(&config)?).publisher("in");
     let message = MessageRef {
         topic: "a/b",
         payload: payload.as_bytes(),
@@ -44,7 +44,7 @@ fn encoded(changes: Json, payload: &str) -> Result<String, String> {
     let (result, mut data) = (Value::object([("payload", Value::Text(message.payload.into()))]), Vec::new());
     encoder.encode(
         &result,
-        &Origin { client_id: "ann", message: Some(message), ..Origin::default() },
+        &ResultOrigin { client_id: "ann", message: Some(message), ..ResultOrigin::default() },
         &mut data,
     )?;
     let (record, text) = (decode(&data, 0).unwrap(), String::from_utf8_lossy);

@@ -1,8 +1,9 @@
-//! Writes the values of rules as BSON, straight into the data of a record. A function for a value returns the byte of its type.
+//! Writes rule values as BSON, directly into the data of a record. Each function that writes a value returns its BSON type
+//! byte.
 
 use rules::{Object, Value};
 
-/// Limits of MongoDB.
+/// MongoDB's limits for the nesting depth and the size of a document.
 pub(super) const DEPTH_MAX: usize = 100;
 const BYTES_MAX: usize = 16 << 20;
 
@@ -18,40 +19,45 @@ const NULL: u8 = 0x0A;
 const INT32: u8 = 0x10;
 const INT64: u8 = 0x12;
 
-pub(super) type Written = Result<u8, String>;
+pub(super) type BsonTypeResult = Result<u8, String>;
 
-/// `depth`: the levels that it may still have.
-pub(super) fn value(value: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> Written {
+/// Writes a value, and returns its BSON type. `depth` is the number of nesting levels that are still allowed.
+pub(super) fn write_value(value: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> BsonTypeResult {
     match value {
         Value::Null => Ok(NULL),
-        Value::Bool(it) => fixed(BOOLEAN, &[u8::from(*it)], out),
+        Value::Bool(it) => write_fixed_size(BOOLEAN, &[u8::from(*it)], out),
         Value::Int(it) => match i32::try_from(*it) {
-            Ok(small) => fixed(INT32, &small.to_le_bytes(), out),
-            Err(_) => fixed(INT64, &it.to_le_bytes(), out),
+            Ok(small) => write_fixed_size(INT32, &small.to_le_bytes(), out),
+            Err(_) => write_fixed_size(INT64, &it.to_le_bytes(), out),
         },
-        Value::Float(it) => fixed(DOUBLE, &it.to_le_bytes(), out),
-        Value::Date(it) => fixed(DATE, &it.to_le_bytes(), out),
-        Value::Array(items) => array(items, depth, out, self::value),
-        Value::Object(object) => document(depth, out, |depth, out| members(object, depth, out)),
-        Value::Missing | Value::BigInt(_) | Value::Text(_) | Value::Bits(..) => text(out, |out| {
+        Value::Float(it) => write_fixed_size(DOUBLE, &it.to_le_bytes(), out),
+        Value::Date(it) => write_fixed_size(DATE, &it.to_le_bytes(), out),
+        Value::Array(items) => write_array(items, depth, out, self::write_value),
+        Value::Object(object) => {
+            write_document(depth, out, |depth, out| write_object_members(object, depth, out))
+        }
+        Value::Missing | Value::BigInt(_) | Value::Text(_) | Value::Bits(..) => write_text(out, |out| {
             out.extend_from_slice(&value.to_text());
             Ok(())
         }),
     }
 }
 
-pub(super) fn fixed(kind: u8, bytes: &[u8], out: &mut Vec<u8>) -> Written {
+pub(super) fn write_fixed_size(kind: u8, bytes: &[u8], out: &mut Vec<u8>) -> BsonTypeResult {
     out.extend_from_slice(bytes);
     Ok(kind)
 }
 
-/// Makes a string of the bytes that `write` appends, or binary data if they are not UTF-8.
-pub(super) fn text(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>) -> Written {
+/// Writes the bytes that `write` appends as a BSON string, or as binary data if they are not UTF-8.
+pub(super) fn write_text(
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
+) -> BsonTypeResult {
     out.extend([0; 4]);
     let start = out.len();
     write(out)?;
     let length = out.len() - start;
-    // The zero ends a string, and is the subtype of binary data.
+    // A string needs a zero byte as its terminator. Binary data needs a zero byte at the start, as its subtype.
     let (kind, zero_at, length) = if str::from_utf8(&out[start..]).is_ok() {
         (STRING, out.len(), length + 1)
     } else {
@@ -61,11 +67,11 @@ pub(super) fn text(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result
     set_length(&mut out[start - 4..], length).map(|()| kind)
 }
 
-pub(super) fn document(
+pub(super) fn write_document(
     depth: usize,
     out: &mut Vec<u8>,
     elements: impl FnOnce(usize, &mut Vec<u8>) -> Result<(), String>,
-) -> Written {
+) -> BsonTypeResult {
     let start = out.len();
     out.extend([0; 4]);
     elements(
@@ -77,31 +83,36 @@ pub(super) fn document(
     set_length(&mut out[start..], length).map(|()| DOCUMENT)
 }
 
-pub(super) fn array<T>(
+pub(super) fn write_array<T>(
     items: &[T],
     depth: usize,
     out: &mut Vec<u8>,
-    write: impl Fn(&T, usize, &mut Vec<u8>) -> Written,
-) -> Written {
+    write: impl Fn(&T, usize, &mut Vec<u8>) -> BsonTypeResult,
+) -> BsonTypeResult {
     let mut digits = itoa::Buffer::new();
-    document(depth, out, |depth, out| {
-        items
-            .iter()
-            .enumerate()
-            .try_for_each(|(index, item)| element(digits.format(index), out, |out| write(item, depth, out)))
+    write_document(depth, out, |depth, out| {
+        items.iter().enumerate().try_for_each(|(index, item)| {
+            write_element(digits.format(index), out, |out| write(item, depth, out))
+        })
     })?;
     Ok(ARRAY)
 }
 
-pub(super) fn members(object: &Object<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
-    object.iter().try_for_each(|(name, member)| element(key(name)?, out, |out| value(member, depth, out)))
+pub(super) fn write_object_members(
+    object: &Object<'_>,
+    depth: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
+    object.iter().try_for_each(|(name, member)| {
+        write_element(check_key(name)?, out, |out| write_value(member, depth, out))
+    })
 }
 
-/// The name has passed [`key`].
-pub(super) fn element(
+/// Writes one named element of a document. The name must have been validated by [`check_key`].
+pub(super) fn write_element(
     name: &str,
     out: &mut Vec<u8>,
-    write: impl FnOnce(&mut Vec<u8>) -> Written,
+    write: impl FnOnce(&mut Vec<u8>) -> BsonTypeResult,
 ) -> Result<(), String> {
     let at = out.len();
     out.push(0);
@@ -111,8 +122,8 @@ pub(super) fn element(
     Ok(())
 }
 
-/// Readers of a document take a key with `$` for an operator, a reference or a type.
-pub(super) fn key(name: &[u8]) -> Result<&str, &'static str> {
+/// Validates a key. A leading `$` is refused, as readers would interpret the key as an operator, a reference or a type.
+pub(super) fn check_key(name: &[u8]) -> Result<&str, &'static str> {
     let name = str::from_utf8(name).ok().filter(|name| !name.starts_with('$') && !name.contains('\0'));
     name.ok_or("a key begins with \"$\", has U+0000, or is not UTF-8")
 }

@@ -1,39 +1,39 @@
-//! The template of a document. It is parsed before it is filled in, so a value cannot change the structure around it.
+//! The template of a MongoDB document. It is parsed before values are inserted, so a value cannot change the structure.
 
 use rules::{Escape, Object, Template, Value};
 use serde_json::Value as Json;
 
-use super::bson::{self, DEPTH_MAX, OBJECT_ID, Written};
+use super::bson::{self, BsonTypeResult, DEPTH_MAX, OBJECT_ID};
 use crate::record_id::RecordId;
 
-/// Begins a string that stands for placeholders without quotes.
+/// The first character of a JSON string that represents placeholders which had no quotes in the template.
 const UNQUOTED: char = '\0';
 
 pub(super) enum DocumentTemplate {
     WholeResult,
-    /// The same, with `null` for each missing value.
+    /// The whole result of the rule, with `null` for each missing value.
     WholeResultWithNull,
     /// A placeholder for an object, whose keys the device may choose.
     Placeholder(Template),
-    Members(Vec<(String, Part)>, Id),
+    Members(Vec<(String, TemplateNode)>, IdOrigin),
 }
 
-/// The origin of `_id`.
+/// The origin of a document's `_id`: added by the sink, built from `${record_id}`, or any other value.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Id {
+pub(super) enum IdOrigin {
     Added,
     OfRecord,
     Other,
 }
 
-pub(super) enum Part {
+pub(super) enum TemplateNode {
     Constant(Value<'static>),
     Quoted(Template),
     Unquoted(Template),
-    /// A part that is `null` if this template is one placeholder without a value.
-    OrNull(Template, Box<Part>),
-    Array(Vec<Part>),
-    Object(Vec<(String, Part)>),
+    /// Writes `null` if the template is a single placeholder whose value is missing, and otherwise the inner node.
+    OrNull(Template, Box<TemplateNode>),
+    Array(Vec<TemplateNode>),
+    Object(Vec<(String, TemplateNode)>),
 }
 
 impl DocumentTemplate {
@@ -42,12 +42,14 @@ impl DocumentTemplate {
             return Ok(DocumentTemplate::WholeResult);
         }
         let json: Json = quote_placeholders(text).parse().map_err(|why| format!("it is not JSON: {why}"))?;
-        let id = json.get("_id").map_or(Id::Added, |id| {
-            if id.to_string().contains("${record_id}") { Id::OfRecord } else { Id::Other }
+        let id = json.get("_id").map_or(IdOrigin::Added, |id| {
+            if id.to_string().contains("${record_id}") { IdOrigin::OfRecord } else { IdOrigin::Other }
         });
-        match Part::new(&json)? {
-            Part::Object(members) => Ok(DocumentTemplate::Members(members, id)),
-            Part::Unquoted(template) if text.trim().rfind("${") == Some(0) && text.trim().ends_with('}') => {
+        match TemplateNode::new(&json)? {
+            TemplateNode::Object(members) => Ok(DocumentTemplate::Members(members, id)),
+            TemplateNode::Unquoted(template)
+                if text.trim().rfind("${") == Some(0) && text.trim().ends_with('}') =>
+            {
                 Ok(DocumentTemplate::Placeholder(template))
             }
             _ => Err("it must be a JSON object, or one placeholder".into()),
@@ -66,106 +68,115 @@ impl DocumentTemplate {
         self
     }
 
-    /// Appends the document. Returns whether no other record can have its `_id`.
+    /// Appends the document. Returns true if its `_id` is unique to this record.
     pub fn write(&self, result: &Value<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<bool, String> {
         let id = match self {
             DocumentTemplate::Members(_, id) => *id,
             DocumentTemplate::WholeResult | DocumentTemplate::WholeResultWithNull
                 if result.get("_id").is_some() =>
             {
-                Id::Other
+                IdOrigin::Other
             }
-            _ => Id::Added,
+            _ => IdOrigin::Added,
         };
-        bson::document(DEPTH_MAX, out, |depth, out| {
-            if id == Id::Added {
-                bson::element("_id", out, |out| bson::fixed(OBJECT_ID, &record_id.0, out))?;
+        bson::write_document(DEPTH_MAX, out, |depth, out| {
+            if id == IdOrigin::Added {
+                bson::write_element("_id", out, |out| bson::write_fixed_size(OBJECT_ID, &record_id.0, out))?;
             }
             match self {
-                DocumentTemplate::WholeResult => bson::members(as_object(result)?, depth, out),
+                DocumentTemplate::WholeResult => bson::write_object_members(as_object(result)?, depth, out),
                 DocumentTemplate::WholeResultWithNull => {
-                    bson::members(as_object(&missing_as_null(result))?, depth, out)
+                    bson::write_object_members(as_object(&missing_as_null(result))?, depth, out)
                 }
                 DocumentTemplate::Members(members, _) => write_members(members, result, depth, out),
                 DocumentTemplate::Placeholder(template) => {
                     with_value(template, result, |value| match value.get("_id") {
                         Some(_) => Err("a value would set _id".into()),
-                        None => bson::members(as_object(value)?, depth, out),
+                        None => bson::write_object_members(as_object(value)?, depth, out),
                     })
                 }
             }
         })?;
-        Ok(id != Id::Other)
+        Ok(id != IdOrigin::Other)
     }
 }
 
-impl Part {
-    fn new(json: &Json) -> Result<Part, String> {
+impl TemplateNode {
+    fn new(json: &Json) -> Result<TemplateNode, String> {
         let member = |(name, value): (&String, &Json)| {
             if name.contains("${") {
                 return Err("a key cannot have a placeholder".to_owned());
             }
-            Ok((bson::key(name.as_bytes())?.to_owned(), Part::new(value)?))
+            Ok((bson::check_key(name.as_bytes())?.to_owned(), TemplateNode::new(value)?))
         };
         Ok(match json {
-            Json::Null => Part::Constant(Value::Null),
-            Json::Bool(it) => Part::Constant(Value::Bool(*it)),
+            Json::Null => TemplateNode::Constant(Value::Null),
+            Json::Bool(it) => TemplateNode::Constant(Value::Bool(*it)),
             Json::Number(it) => {
-                Part::Constant(it.as_i64().map(Value::Int).or(it.as_f64().map(Value::Float)).into())
+                TemplateNode::Constant(it.as_i64().map(Value::Int).or(it.as_f64().map(Value::Float)).into())
             }
             Json::String(text) => match text.strip_prefix(UNQUOTED) {
-                // An id of digits only must not become a number.
-                Some(text @ "${record_id}") => Part::Quoted(Template::new(text, Escape::Plain)?),
-                Some(text) => Part::Unquoted(Template::new(text, Escape::Plain)?),
-                None => Part::Quoted(Template::new(text, Escape::Plain)?),
+                // A record id that has only decimal digits must stay a string, and not become a number.
+                Some(text @ "${record_id}") => TemplateNode::Quoted(Template::new(text, Escape::Plain)?),
+                Some(text) => TemplateNode::Unquoted(Template::new(text, Escape::Plain)?),
+                None => TemplateNode::Quoted(Template::new(text, Escape::Plain)?),
             },
-            Json::Array(items) => Part::Array(items.iter().map(Part::new).collect::<Result<_, _>>()?),
-            Json::Object(members) => Part::Object(members.iter().map(member).collect::<Result<_, _>>()?),
+            Json::Array(items) => {
+                TemplateNode::Array(items.iter().map(TemplateNode::new).collect::<Result<_, _>>()?)
+            }
+            Json::Object(members) => {
+                TemplateNode::Object(members.iter().map(member).collect::<Result<_, _>>()?)
+            }
         })
     }
 
     fn allow_null(&mut self) {
         match self {
-            Part::Quoted(template) | Part::Unquoted(template) => {
+            TemplateNode::Quoted(template) | TemplateNode::Unquoted(template) => {
                 let template = template.clone();
-                let part = std::mem::replace(self, Part::Constant(Value::Null));
-                *self = Part::OrNull(template, Box::new(part));
+                let part = std::mem::replace(self, TemplateNode::Constant(Value::Null));
+                *self = TemplateNode::OrNull(template, Box::new(part));
             }
-            Part::Array(items) => items.iter_mut().for_each(Part::allow_null),
-            Part::Object(members) => members.iter_mut().for_each(|(_, part)| part.allow_null()),
-            Part::Constant(_) | Part::OrNull(..) => {}
+            TemplateNode::Array(items) => items.iter_mut().for_each(TemplateNode::allow_null),
+            TemplateNode::Object(members) => members.iter_mut().for_each(|(_, part)| part.allow_null()),
+            TemplateNode::Constant(_) | TemplateNode::OrNull(..) => {}
         }
     }
 
-    fn write(&self, result: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> Written {
+    fn write(&self, result: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> BsonTypeResult {
         match self {
-            Part::Constant(value) => bson::value(value, depth, out),
-            Part::Quoted(template) => bson::text(out, |out| template.render(result, out)),
-            Part::Unquoted(template) => with_value(template, result, |value| bson::value(value, depth, out)),
-            Part::OrNull(template, part) => match template.value(result)? {
-                Value::Missing => bson::value(&Value::Null, depth, out),
+            TemplateNode::Constant(value) => bson::write_value(value, depth, out),
+            TemplateNode::Quoted(template) => bson::write_text(out, |out| template.render(result, out)),
+            TemplateNode::Unquoted(template) => {
+                with_value(template, result, |value| bson::write_value(value, depth, out))
+            }
+            TemplateNode::OrNull(template, part) => match template.value(result)? {
+                Value::Missing => bson::write_value(&Value::Null, depth, out),
                 _ => part.write(result, depth, out),
             },
-            Part::Array(items) => {
-                bson::array(items, depth, out, |item, depth, out| item.write(result, depth, out))
+            TemplateNode::Array(items) => {
+                bson::write_array(items, depth, out, |item, depth, out| item.write(result, depth, out))
             }
-            Part::Object(members) => {
-                bson::document(depth, out, |depth, out| write_members(members, result, depth, out))
+            TemplateNode::Object(members) => {
+                bson::write_document(depth, out, |depth, out| write_members(members, result, depth, out))
             }
         }
     }
 }
 
 fn write_members(
-    members: &[(String, Part)],
+    members: &[(String, TemplateNode)],
     result: &Value<'_>,
     depth: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
-    members.iter().try_for_each(|(name, part)| bson::element(name, out, |out| part.write(result, depth, out)))
+    members
+        .iter()
+        .try_for_each(|(name, part)| bson::write_element(name, out, |out| part.write(result, depth, out)))
 }
 
-/// Reads a placeholder without quotes. As in other JSON templates, a text that is JSON stands for its content.
+/// Passes the value of an unquoted placeholder to `write`. As in other JSON templates, a text that holds JSON is parsed
+/// first.
 fn with_value<T>(
     template: &Template,
     result: &Value<'_>,
@@ -175,7 +186,7 @@ fn with_value<T>(
     write(value.as_bytes().and_then(Value::from_json).as_ref().unwrap_or(&value))
 }
 
-/// A rule limits the depth of its values.
+/// Replaces all missing values by `null`. The recursion is safe, because rules limit the depth of their values.
 fn missing_as_null<'a>(value: &'a Value<'a>) -> Value<'a> {
     match value {
         Value::Missing => Value::Null,
@@ -191,7 +202,7 @@ fn as_object<'a>(value: &'a Value<'a>) -> Result<&'a Object<'a>, &'static str> {
     if let Value::Object(object) = value { Ok(object) } else { Err("the document is not a JSON object") }
 }
 
-/// Makes JSON of a template: a word with placeholders outside of strings becomes a string that begins with [`UNQUOTED`].
+/// Turns a template into valid JSON: each unquoted word with placeholders becomes a string that begins with [`UNQUOTED`].
 fn quote_placeholders(mut rest: &str) -> String {
     let mut json = String::new();
     while !rest.is_empty() {
@@ -206,7 +217,7 @@ fn quote_placeholders(mut rest: &str) -> String {
     json
 }
 
-/// The length of the string, word or separator at the beginning.
+/// The length of the first token of `text`: a string, a word or a separator.
 fn token_length(text: &str) -> usize {
     let (is_string, mut at) = (text.starts_with('"'), 0);
     loop {

@@ -4,26 +4,27 @@ use std::collections::HashSet;
 
 use connectors::Fault;
 use connectors::mongo::bson::{Document, RawDocument};
-use connectors::mongo::{Client, Stop, WriteConcern};
+use connectors::mongo::{Client, InsertError, WriteConcern};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
-use crate::sinks::data::{FOREIGN, Format, Reader};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
+use crate::sinks::data::{FOREIGN, Format, PartReader};
 use crate::sinks::servers::outcome;
 
-/// The limit of MongoDB for one insert.
+/// MongoDB's limit for the number of documents in one insert.
 const BATCH_MAX: usize = 100_000;
 
 pub(super) struct MongoSink {
     client: Client,
     concern: WriteConcern,
     lanes: usize,
-    /// A wait for a connection of the driver would count towards the time limit.
+    /// Limits the parallel inserts, because waiting for a connection inside the driver would count towards the request
+    /// timeout.
     permits: Semaphore,
 }
 
-/// The data of a record.
+/// The parsed data of a record: one document to insert.
 struct Insert<'a> {
     collection: &'a str,
     document: &'a RawDocument,
@@ -32,7 +33,7 @@ struct Insert<'a> {
 
 impl<'a> Insert<'a> {
     fn parse(data: &'a [u8]) -> Option<Insert<'a>> {
-        let mut parts = Reader::new(Format::Mongo, data)?;
+        let mut parts = PartReader::new(Format::Mongo, data)?;
         Some(Insert {
             collection: parts.next_text()?,
             document: RawDocument::from_bytes(parts.next()?).ok()?,
@@ -46,7 +47,7 @@ impl MongoSink {
         MongoSink { client, concern, lanes, permits: Semaphore::new(lanes) }
     }
 
-    /// Inserts documents of one collection. Returns outcomes up to the first record that has to be repeated.
+    /// Inserts documents into one collection. Returns outcomes up to the first record that has to be retried.
     async fn insert(&self, inserts: &[Insert<'_>]) -> Vec<Outcome> {
         let _permit = self.permits.acquire().await;
         let documents: Vec<_> = inserts.iter().map(|insert| insert.document).collect();
@@ -55,22 +56,24 @@ impl MongoSink {
             let done = outcomes.len();
             let (written, ended) = match self.client.insert(inserts[0].collection, next, self.concern).await {
                 Ok(()) => (next.len(), None),
-                // An earlier attempt has written it.
-                Err(Stop::At { index, is_duplicate_id: true, .. }) if inserts[done + index].has_own_id => {
+                // A duplicate of the record's own `_id` means that an earlier attempt has already written the document.
+                Err(InsertError::At { index, is_duplicate_id: true, .. })
+                    if inserts[done + index].has_own_id =>
+                {
                     (index + 1, None)
                 }
-                Err(Stop::At { index, fault, .. }) => (index, Some(outcome(fault))),
-                // The server does not say which document it means.
-                Err(Stop::Unconfirmed(Fault::BadAnswer(_))) if next.len() > 1 => (0, None),
-                Err(Stop::TimedOut(why)) => {
+                Err(InsertError::At { index, fault, .. }) => (index, Some(outcome(fault))),
+                // The server does not say which document caused the error, so the next insert has only one document.
+                Err(InsertError::Unconfirmed(Fault::BadAnswer(_))) if next.len() > 1 => (0, None),
+                Err(InsertError::TimedOut(why)) => {
                     outcomes.resize(done + next.len(), Outcome::Failed(why));
                     break;
                 }
                 // The server has refused the command, not a document.
-                Err(Stop::Unconfirmed(Fault::BadQuery(why))) => (0, Some(Outcome::Blocked(why))),
-                Err(Stop::Unconfirmed(fault)) => (0, Some(outcome(fault))),
+                Err(InsertError::Unconfirmed(Fault::BadQuery(why))) => (0, Some(Outcome::Blocked(why))),
+                Err(InsertError::Unconfirmed(fault)) => (0, Some(outcome(fault))),
             };
-            // Each error ends an insert, and duplicates come in rows. So few documents follow an error.
+            // Each error aborts an insert, and duplicates are often consecutive. So the insert after an error is kept small.
             size = 2 * written + 1;
             outcomes.resize(done + written, Outcome::Delivered);
             outcomes.extend(ended);
@@ -82,8 +85,9 @@ impl MongoSink {
     }
 }
 
-/// Chooses the records for the first collection that overtake no record of their key. Returns them with their indexes.
-fn of_first_collection(batch: &[Record]) -> (Vec<usize>, Vec<Insert<'_>>) {
+/// Selects the records for the first record's collection, keeping the order within each key. Returns them with their
+/// indexes.
+fn select_first_collection(batch: &[Record]) -> (Vec<usize>, Vec<Insert<'_>>) {
     let (mut first, mut waiting_keys) = (None, HashSet::new());
     let all = batch.iter().map_while(|record| Insert::parse(&record.data)).enumerate();
     all.filter(|(index, insert)| {
@@ -97,7 +101,7 @@ fn of_first_collection(batch: &[Record]) -> (Vec<usize>, Vec<Insert<'_>>) {
 
 impl Sink for MongoSink {
     fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
-        let (indexes, inserts) = of_first_collection(batch);
+        let (indexes, inserts) = select_first_collection(batch);
         Box::pin(async move {
             let mut outcomes = vec![Outcome::Skipped; batch.len()];
             if inserts.is_empty() {
@@ -116,7 +120,7 @@ impl Sink for MongoSink {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: self.lanes, batch_max: BATCH_MAX, order: Order::ByLane }
+        SinkLimits { lanes: self.lanes, batch_max: BATCH_MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> Value {
@@ -131,19 +135,19 @@ impl Sink for MongoSink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::data::Writer;
+    use crate::sinks::data::PartWriter;
 
     fn record((key, collection): (u64, &str)) -> Record {
         let mut data = Vec::new();
-        let mut writer = Writer::new(Format::Mongo, &mut data);
-        [collection.as_bytes(), &[5, 0, 0, 0, 0], &[1]].into_iter().for_each(|part| writer.part(part));
+        let mut writer = PartWriter::new(Format::Mongo, &mut data);
+        [collection.as_bytes(), &[5, 0, 0, 0, 0], &[1]].into_iter().for_each(|part| writer.write_part(part));
         Record::new(key, mqtt::Epoch(0), &data)
     }
 
     #[test]
     fn a_key_keeps_its_order_across_collections() {
         let batch = [(1, "a"), (2, "b"), (2, "a"), (1, "a"), (3, "a")].map(record);
-        assert_eq!(of_first_collection(&batch).0, [0, 3, 4]);
+        assert_eq!(select_first_collection(&batch).0, [0, 3, 4]);
         assert!((0..batch[0].data.len()).all(|end| Insert::parse(&batch[0].data[..end]).is_none()));
     }
 }

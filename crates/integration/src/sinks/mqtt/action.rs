@@ -8,15 +8,17 @@ use connectors::mqtt::{Client, Options};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 use rules::{Escape, Template, Value};
 
-use super::echoes::Echoes;
-use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, version, with_random_suffix};
+use super::echoes::ExpectedEchoes;
+use super::target::{
+    Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, parse_mqtt_version, with_random_suffix,
+};
 use super::{MqttSink, mark};
-use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
+use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 
-/// The default of `ciphers`. EMQ X 4.4 uses it after an import.
+/// The default of `ciphers`. FlockMQ ignores the value, but EMQ X 4.4 uses it when it imports the resource.
 const CIPHERS: &str = "ECDHE-ECDSA-AES256-GCM-SHA384,ECDHE-RSA-AES256-GCM-SHA384,ECDHE-ECDSA-AES128-GCM-SHA256,ECDHE-RSA-AES128-GCM-SHA256";
 
 #[rustfmt::skip]
@@ -26,31 +28,31 @@ pub const BRIDGE_MQTT: ResourceType = ResourceType {
     title: ["MQTT broker", "MQTT 服务器"],
     description: ["Connections to another MQTT broker.", "到另一个 MQTT 服务器的连接。"],
     fields: &[
-        Field::new("address", Kind::Text, ["Address", "地址"], ["HOST:PORT of the other broker.", "对端服务器的 HOST:PORT。"]).default("127.0.0.1:1883").required(),
-        Field::new("pool_size", Kind::Number(1, 1_024), ["Connections", "连接数"],
+        Field::new("address", FieldKind::Text, ["Address", "地址"], ["HOST:PORT of the other broker.", "对端服务器的 HOST:PORT。"]).default("127.0.0.1:1883").required(),
+        Field::new("pool_size", FieldKind::Number(1, 1_024), ["Connections", "连接数"],
             ["The most connections of each node. Without a random suffix there is one.", "每个节点的最大连接数。不加随机后缀时只有一个连接。"]).default("8"),
-        Field::new("clientid", Kind::Text, ["Client id", "客户端 ID"], ["`${node}` is the name of the node.", "`${node}` 表示节点名称。"]).default("client"),
-        Field::new("append", Kind::Flag, ["Random suffix", "随机后缀"], ["Gives each connection a client id of its own.", "使每个连接拥有自己的客户端 ID。"]).default("true"),
-        Field::new("username", Kind::Text, ["User name", "用户名"], ["The login at the other broker.", "登录对端服务器的用户名。"]).default(""),
-        Field::new("password", Kind::Password, ["Password", "密码"], ["The password of that login.", "该用户的密码。"]).default(""),
-        Field::new("mountpoint", Kind::Text, ["Mount point", "挂载点"],
+        Field::new("clientid", FieldKind::Text, ["Client id", "客户端 ID"], ["`${node}` is the name of the node.", "`${node}` 表示节点名称。"]).default("client"),
+        Field::new("append", FieldKind::Flag, ["Random suffix", "随机后缀"], ["Gives each connection a client id of its own.", "使每个连接拥有自己的客户端 ID。"]).default("true"),
+        Field::new("username", FieldKind::Text, ["User name", "用户名"], ["The login at the other broker.", "登录对端服务器的用户名。"]).default(""),
+        Field::new("password", FieldKind::Password, ["Password", "密码"], ["The password of that login.", "该用户的密码。"]).default(""),
+        Field::new("mountpoint", FieldKind::Text, ["Mount point", "挂载点"],
             ["A prefix of each topic. `${node}` is the name of the node.", "每个主题的前缀。`${node}` 表示节点名称。"]).default("bridge/aws/${node}/"),
-        Field::new("disk_cache", Kind::Choice(&["on", "off"]), ["Buffer on disk", "磁盘缓冲"],
+        Field::new("disk_cache", FieldKind::Choice(&["on", "off"]), ["Buffer on disk", "磁盘缓冲"],
             ["Waiting messages survive a restart.", "等待中的消息在重启后仍然保留。"]).default("off"),
-        Field::new("proto_ver", Kind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
+        Field::new("proto_ver", FieldKind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
             ["3.1, 3.1.1 or 5.0.", "3.1、3.1.1 或 5.0。"]).default("mqttv4"),
-        Field::new("keepalive", Kind::Duration, ["Keep-alive", "保活时间"], ["The keep-alive of each connection.", "每个连接的保活时间。"]).default("60s"),
-        Field::new("reconnect_interval", Kind::Duration, ["Reconnect interval", "重连间隔"],
+        Field::new("keepalive", FieldKind::Duration, ["Keep-alive", "保活时间"], ["The keep-alive of each connection.", "每个连接的保活时间。"]).default("60s"),
+        Field::new("reconnect_interval", FieldKind::Duration, ["Reconnect interval", "重连间隔"],
             ["The longest pause between attempts to connect.", "两次连接尝试之间的最长间隔。"]).default("30s"),
-        Field::new("retry_interval", Kind::Duration, ["Retry interval", "重试间隔"],
+        Field::new("retry_interval", FieldKind::Duration, ["Retry interval", "重试间隔"],
             ["Without an answer in this time, messages are repeated on a new connection.", "超过此时间没有应答，则通过新连接重发消息。"]).default("20s"),
-        Field::new("bridge_mode", Kind::Flag, ["Bridge mode", "桥接模式"],
+        Field::new("bridge_mode", FieldKind::Flag, ["Bridge mode", "桥接模式"],
             ["Tells the other broker that the client is a bridge. Some brokers refuse it.", "告知对端此客户端是桥接。部分服务器会拒绝。"]).default("false"),
-        Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Connects with TLS 1.2 or 1.3.", "使用 TLS 1.2 或 1.3 连接。"]).default("false"),
+        Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"], ["Connects with TLS 1.2 or 1.3.", "使用 TLS 1.2 或 1.3 连接。"]).default("false"),
         CACERTFILE.default(EXAMPLE_FILES[0]),
         CERTFILE.default(EXAMPLE_FILES[1]),
         KEYFILE.default(EXAMPLE_FILES[2]),
-        Field::new("ciphers", Kind::Text, ["Cipher suites", "加密套件"],
+        Field::new("ciphers", FieldKind::Text, ["Cipher suites", "加密套件"],
             ["No effect: the node offers its safe suites.", "不起作用：节点使用自身的安全套件。"]).default(CIPHERS),
         VERIFY,
         SERVER_NAME,
@@ -68,13 +70,13 @@ pub const DATA_TO_MQTT_BROKER: ActionType = ActionType {
     description: ["Publishes the result at another broker.", "将结果发布到另一个服务器。"],
     resource_types: &["bridge_mqtt"],
     fields: &[
-        Field::new("forward_topic", Kind::Text, ["Topic", "主题"],
+        Field::new("forward_topic", FieldKind::Text, ["Topic", "主题"],
             ["A template. Empty: the topic of the message. The mount point goes in front.", "模板。留空则使用消息的主题。挂载点加在其前。"]).default(""),
-        Field::new("payload_tmpl", Kind::LongText, ["Payload", "消息内容"],
+        Field::new("payload_tmpl", FieldKind::LongText, ["Payload", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
-        Field::new("qos", Kind::Choice(&["inherited_from_source_msg", "0", "1", "2"]), ["QoS", "QoS"],
+        Field::new("qos", FieldKind::Choice(&["inherited_from_source_msg", "0", "1", "2"]), ["QoS", "QoS"],
             ["The QoS at the other broker.", "发往对端服务器的 QoS。"]).default("inherited_from_source_msg").advanced(),
-        Field::new("linked", Kind::Flag, ["Way back of a link", "集群连接的反方向"],
+        Field::new("linked", FieldKind::Flag, ["Way back of a link", "集群连接的反方向"],
             ["Keeps the properties of the message, and marks it so that no `cluster_link` takes it from the other broker. Needs `mqttv5`.",
              "保留消息的属性并加上标记，使 `cluster_link` 不会再从对端服务器取回该消息。需要 `mqttv5`。"]).default("false").advanced(),
     ],
@@ -90,7 +92,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
     let client = |_| {
         let options = Options {
-            version: version(config.text("proto_ver")),
+            version: parse_mqtt_version(config.text("proto_ver")),
             client_id: if appends { with_random_suffix(&client_id) } else { client_id.clone() },
             username: config.text("username").to_owned(),
             password: Secret::new(config.text("password").to_owned()),
@@ -104,19 +106,20 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         };
         options.check().map(|()| Arc::new(Client::new(server.clone(), options, None)))
     };
-    // Connections with the same client id would take over each other.
+    // Without a random suffix there is only one connection, as connections with the same client id would disconnect each
+    // other.
     let count = if appends { config.number("pool_size") } else { 1 };
     let clients = (0..count).map(client).collect::<Result<_, _>>()?;
     Ok(Arc::new(MqttSink {
         clients,
-        echoes: Echoes::of(address.key()),
+        echoes: ExpectedEchoes::for_broker(address.key()),
         no_local: None,
         own_echoes: None,
         sent: Arc::default(),
     }))
 }
 
-struct Forward {
+struct MqttForwardEncoder {
     broker: u64,
     mountpoint: Mountpoint,
     topic: Option<Template>,
@@ -133,10 +136,10 @@ fn compile(
     let template =
         |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
     let is_linked = params.flag("linked");
-    if is_linked && !version(resource.text("proto_ver")).is_v5() {
+    if is_linked && !parse_mqtt_version(resource.text("proto_ver")).is_v5() {
         return Err("linked needs a resource with proto_ver mqttv5".into());
     }
-    Ok(Box::new(Forward {
+    Ok(Box::new(MqttForwardEncoder {
         is_linked,
         broker: Address::parse(resource.text("address"))?.key(),
         mountpoint: Mountpoint::new(resource.text("mountpoint"), &environment.node)?,
@@ -148,13 +151,13 @@ fn compile(
     }))
 }
 
-impl Encoder for Forward {
-    fn details(&self, data: &[u8]) -> serde_json::Value {
+impl Encoder for MqttForwardEncoder {
+    fn record_details(&self, data: &[u8]) -> serde_json::Value {
         let message = mqtt::message::decode(data).ok();
         message.map(|it| serde_json::json!({"qos": it.qos as u8, "retain": it.retain})).unwrap_or_default()
     }
 
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let original = origin.message.as_ref();
         match &self.topic {
             Some(template) => template.render(result, out)?,
@@ -167,7 +170,7 @@ impl Encoder for Forward {
         if original.is_some_and(|message| mark::would_return(message, self.broker, None, topic)) {
             return Ok(());
         }
-        // The properties of the original describe another payload.
+        // The properties of the original message are not copied, because they describe a different payload.
         let message = MessageRef {
             topic,
             payload: b"",

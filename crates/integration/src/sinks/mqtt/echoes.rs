@@ -1,6 +1,6 @@
-//! An *echo* is a message that this cluster has sent to another broker, and that a subscription of a bridge brings back. The sending
-//! node expects it, and the receiving bridge claims it there and drops it (ADR 0041). `own_echoes.rs` has the echoes that return on the
-//! connection that has sent them.
+//! An *echo* is a message that this cluster has sent to another broker, and that returns through a subscription of a bridge.
+//! The sending node records a hash of the message. The receiving bridge asks the nodes for that hash, and drops the message
+//! if one has it (ADR 0041). `own_echoes.rs` handles the echoes that return on the connection that sent them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,25 +12,26 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// An echo is expected for one to two periods. A listener is forgotten after one period without a claim.
+/// An echo is expected for one to two periods. A bridge that has sent no query for one period is forgotten.
 const PERIOD: Duration = Duration::from_secs(15);
-/// A period also ends with so many different echoes.
+/// A period ends early when it has this many distinct expected echoes.
 const PERIOD_ECHOES_MAX: usize = 200_000;
 
-/// By the key of the broker. Rules and bridges know nothing of each other, and meet here.
-static BROKERS: Mutex<BTreeMap<u64, Arc<Echoes>>> = Mutex::new(BTreeMap::new());
+/// The expected echoes of each remote broker, by its key. It is global, because rules and bridges share no other state.
+static BROKERS: Mutex<BTreeMap<u64, Arc<ExpectedEchoes>>> = Mutex::new(BTreeMap::new());
 
 /// A bridge of this cluster with its subscriptions at the other broker.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Listener {
-    /// `NODE/BRIDGE`.
+pub struct EchoListener {
+    /// The name of the bridge, in the form `NODE/BRIDGE`.
     pub name: String,
     pub filters: Vec<String>,
 }
 
-impl Listener {
-    /// Names the receiver of a topic: this bridge, or a shared group at the other broker.
-    fn receiver(&self, topic: &str) -> Option<&str> {
+impl EchoListener {
+    /// Returns the receiver of a topic: the name of this bridge, or the filter of a shared subscription at the remote
+    /// broker.
+    fn receiver_name(&self, topic: &str) -> Option<&str> {
         self.filters.iter().find_map(|text| match ParsedFilter::parse(text, None)? {
             parsed if !matches(parsed.filter(), topic) => None,
             ParsedFilter::Shared { .. } => Some(&**text),
@@ -38,9 +39,9 @@ impl Listener {
         })
     }
 
-    /// The hash under which a received message would be expected.
-    pub(crate) fn echo_of(&self, message: &MessageRef<'_>) -> u64 {
-        fingerprint(self.receiver(message.topic).unwrap_or(&self.name), message)
+    /// The hash under which a received message is registered if it is an echo.
+    pub(crate) fn echo_hash(&self, message: &MessageRef<'_>) -> u64 {
+        fingerprint(self.receiver_name(message.topic).unwrap_or(&self.name), message)
     }
 }
 
@@ -50,38 +51,39 @@ fn fingerprint(receiver: &str, message: &MessageRef<'_>) -> u64 {
         .fold(0, |seed, part| xxh3_64_with_seed(part, seed))
 }
 
-/// The query of a bridge to a node. It also announces the bridge's subscriptions.
+/// A query by which a bridge asks a node which received messages are echoes. It also announces the bridge's subscriptions.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Claim {
+pub struct EchoClaim {
     pub broker: u64,
-    pub listener: Listener,
+    pub listener: EchoListener,
     pub echoes: Vec<u64>,
 }
 
-impl Claim {
-    /// Says of each hash whether this node has expected it. `None` if this node has no sink for the broker.
+impl EchoClaim {
+    /// Tells for each hash whether this node expected it, and consumes the match. `None` if the node has no sink for the
+    /// broker.
     pub fn answer(&self) -> Option<Vec<bool>> {
-        let (echoes, now) = (Echoes::of(self.broker), Instant::now());
+        let (echoes, now) = (ExpectedEchoes::for_broker(self.broker), Instant::now());
         let mut state = echoes.0.lock();
         state.expire(now);
         state.listeners.insert(self.listener.name.clone(), (self.listener.clone(), now));
-        // The table and this function have one reference each.
+        // `BROKERS` and this function hold one reference each, so any further reference belongs to a sink.
         (Arc::strong_count(&echoes) > 2).then(|| self.echoes.iter().map(|echo| state.take(*echo)).collect())
     }
 }
 
 /// The echoes that this node expects from one broker.
-pub(crate) struct Echoes(Mutex<State>);
+pub(crate) struct ExpectedEchoes(Mutex<State>);
 
 struct State {
-    listeners: BTreeMap<String, (Listener, Instant)>,
-    /// The number of copies of each hash, in the last period and in the present one.
+    listeners: BTreeMap<String, (EchoListener, Instant)>,
+    /// The number of expected copies of each message hash, for the previous and the current period.
     periods: [HashMap<u64, u32>; 2],
     period_began: Instant,
 }
 
-impl Echoes {
-    pub fn of(broker: u64) -> Arc<Echoes> {
+impl ExpectedEchoes {
+    pub fn for_broker(broker: u64) -> Arc<ExpectedEchoes> {
         let (mut all, now) = (BROKERS.lock(), Instant::now());
         all.retain(|_, echoes| {
             let mut state = echoes.0.lock();
@@ -89,16 +91,17 @@ impl Echoes {
             Arc::strong_count(echoes) > 1 || !state.listeners.is_empty()
         });
         let new = || State { listeners: BTreeMap::new(), periods: Default::default(), period_began: now };
-        all.entry(broker).or_insert_with(|| Arc::new(Echoes(Mutex::new(new())))).clone()
+        all.entry(broker).or_insert_with(|| Arc::new(ExpectedEchoes(Mutex::new(new())))).clone()
     }
 
-    /// Expects the messages at each receiver but `no_local`. Returns the hashes with the positions of their messages.
+    /// Registers the messages as expected echoes for each receiver except `no_local`. Returns each message index with its
+    /// hash.
     pub fn expect(&self, messages: &[Message], no_local: Option<&str>) -> Vec<(usize, u64)> {
         let (mut state, mut expected) = (self.0.lock(), Vec::new());
         state.expire(Instant::now());
         for (at, message) in messages.iter().map(Message::view).enumerate() {
             let receivers =
-                state.listeners.values().filter_map(|(listener, _)| listener.receiver(message.topic));
+                state.listeners.values().filter_map(|(listener, _)| listener.receiver_name(message.topic));
             let receivers: BTreeSet<_> = receivers.filter(|receiver| Some(*receiver) != no_local).collect();
             expected.extend(receivers.into_iter().map(|receiver| (at, fingerprint(receiver, &message))));
         }
@@ -106,19 +109,19 @@ impl Echoes {
         expected
     }
 
-    /// Returns the hashes under which the own subscriptions of a bridge would bring the messages back, with their positions.
-    pub fn at_bridge(&self, messages: &[Message], name: &str) -> Vec<(usize, u64)> {
+    /// Returns the index and hash of each message that the bridge `name` would get back through its own subscriptions.
+    pub fn hashes_for_bridge(&self, messages: &[Message], name: &str) -> Vec<(usize, u64)> {
         let state = self.0.lock();
         let Some((listener, _)) = state.listeners.get(name) else { return Vec::new() };
         let own = messages
             .iter()
             .map(Message::view)
             .enumerate()
-            .filter(|(_, message)| listener.receiver(message.topic) == Some(name));
+            .filter(|(_, message)| listener.receiver_name(message.topic) == Some(name));
         own.map(|(at, message)| (at, fingerprint(name, &message))).collect()
     }
 
-    pub fn withdraw(&self, echoes: impl Iterator<Item = u64>) {
+    pub fn cancel_expected(&self, echoes: impl Iterator<Item = u64>) {
         let mut state = self.0.lock();
         for echo in echoes {
             state.take(echo);
@@ -168,13 +171,13 @@ mod tests {
         };
         let claims = [("own", "t"), ("plain", "#"), ("a", "$share/g/t"), ("b", "$share/g/t"), ("other", "u")]
             .map(|(name, filter)| {
-                let listener = Listener { name: name.into(), filters: vec![filter.into()] };
-                Claim { broker: 1, echoes: vec![listener.echo_of(&message); 3], listener }
+                let listener = EchoListener { name: name.into(), filters: vec![filter.into()] };
+                EchoClaim { broker: 1, echoes: vec![listener.echo_hash(&message); 3], listener }
             });
         let claimed =
             || claims.each_ref().map(|claim| Some(claim.answer()?.into_iter().filter(|it| *it).count()));
         assert_eq!(claimed(), [None; 5]);
-        let (echoes, twice) = (Echoes::of(1), vec![message.to_message(); 2]);
+        let (echoes, twice) = (ExpectedEchoes::for_broker(1), vec![message.to_message(); 2]);
         echoes.expect(&twice, Some("own"));
         assert_eq!(claimed(), [0, 2, 2, 0, 0].map(Some));
         echoes.expect(&twice, None);

@@ -1,22 +1,24 @@
-//! The mark of a message that came through a bridge. It follows the publisher's name, so it reaches all nodes (ADR 0041).
+//! Marks a message that came through a bridge. The marker is a suffix of the publisher name, so it reaches all nodes (ADR
+//! 0041).
 
 use broker::linked;
 use mqtt::{MessageRef, Properties, Property};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The client id of 4.4, and the number of this format. Two hashes follow, with 16 hexadecimal digits each.
+/// The client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of 16 hexadecimal digits are
+/// appended.
 const PREFIX: &str = "bridge\u{0}1";
-/// A user property of the messages that were pushed to a broker without links (ADR 0044). Its value is a hash of topic and payload, as
-/// applications may copy the properties of a request into their response.
+/// A user property that keeps cluster links from fetching a pushed message back (ADR 0044). Its value is a hash of topic and
+/// payload, because applications may copy the properties of a request into their response.
 const LINK_PROPERTY: &str = "flockmq-link";
 
-/// Returns the publisher of a message. `topic` is its topic at the other broker.
-pub fn publisher(broker: u64, bridge: &str, topic: &str) -> String {
+/// Returns the publisher name, with the marker, for a bridged message. `topic` is its topic at the remote broker.
+pub fn marked_publisher(broker: u64, bridge: &str, topic: &str) -> String {
     format!("{PREFIX}{:016x}{:016x}", hash(broker, bridge), hash(broker, topic))
 }
 
-/// True if a message would leave through the bridge that has brought it, or return to its broker with the same topic.
-/// The message of a cluster link never leaves.
+/// True if forwarding a message could cause a loop: it would leave through the bridge that brought it, or return to its
+/// broker with the same topic. A message from a cluster link is never forwarded.
 pub fn would_return(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>, topic: &str) -> bool {
     let is = |digits: &[u8], text| digits == format!("{:016x}", hash(broker, text)).as_bytes();
     let mark = message.publisher.strip_prefix(PREFIX.as_bytes()).and_then(|mark| mark.split_at_checked(16));

@@ -1,7 +1,7 @@
 //! The echoes of the messages that a bridge has sent on its own connection (ADR 0067).
 //!
-//! Before MQTT 5.0 a client cannot ask whether the broker returns them. So an echo is expected only until the broker has sent all that
-//! it had for the connection, and not at all from a broker that has shown to return none.
+//! Before MQTT 5.0, a client cannot control whether the broker sends its own messages back. So an echo is expected only
+//! until the broker has sent all pending messages, and no echo is expected from a broker that is known to return none.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use pipeline::order_key;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// Further time for the echoes of a broker that has returned others. It may have to read them from a disk.
+/// Extra wait for the echoes of a broker that is known to return them, because it may have to read them from disk.
 const GRACE: Duration = Duration::from_millis(500);
-/// The longest wait for a pause in the messages of the broker.
+/// Maximum time to wait until the broker has sent all its pending messages.
 const DRAIN_LIMIT: Duration = Duration::from_secs(15);
-/// A broker that returns nothing is not watched for so long after each round, which saves pings.
+/// Time after each check during which echoes are not tracked for a broker that returns none. This saves pings.
 const REST: Duration = Duration::from_secs(1);
-/// Rounds with a missing echo that a broker may have in a row, for example because its ACL drops a topic.
+/// Maximum number of consecutive checks with a missing echo that are tolerated, for example because an ACL drops a topic.
 const CREDIT_MAX: u32 = 32;
-/// Different messages that have to come back in a row to show that a broker echoes after all.
+/// Number of distinct messages that must return in a row before a broker without echoes is reclassified as echoing.
 const RETURNS_MIN: usize = 8;
-/// Different messages in one round. The echoes of further ones arrive as copies.
+/// Maximum number of distinct messages tracked in one check. The echoes of further messages are delivered as duplicates.
 const ROUND_MAX: usize = 200_000;
-/// Topics that are judged one by one, and the time after which a broker that echoes gets another chance for one.
+/// Maximum number of topics that are tracked individually, and the time until a topic with a missing echo is tracked again.
 const TOPICS_MAX: usize = 10_000;
 const RETRY_TOPIC: Duration = Duration::from_secs(60);
 
@@ -38,68 +38,69 @@ pub(crate) struct OwnEchoes {
 
 #[derive(Default)]
 struct State {
-    /// The expected echoes: of the running round, of the next one, and of messages without an acknowledgement.
-    due: Copies,
-    sent: Copies,
-    in_flight: Copies,
-    broker: Behaviour,
-    /// The topics that have come back on this connection, and those that never did. The broker's ACL may drop these.
+    /// The expected echoes: for the running check (`due`), for the next check (`sent`), and for unacknowledged messages.
+    due: EchoCounts,
+    sent: EchoCounts,
+    in_flight: EchoCounts,
+    broker: EchoBehaviour,
+    /// The topics whose echoes have returned on this connection, and the topics without echoes, which the broker's ACL may
+    /// drop.
     returning: HashSet<u32>,
     missing: HashMap<u32, Instant>,
 }
 
-/// The conduct of the broker on the present connection.
+/// Whether the remote broker returns the bridge's own messages, as observed on the current connection.
 #[derive(Default)]
-enum Behaviour {
+enum EchoBehaviour {
     #[default]
     Unknown,
-    /// Each echo adds to the credit, and each round with a missing one takes from it.
+    /// The broker returns echoes. Each echo increases `credit`, and each check with a missing echo decreases it.
     Echoing { credit: u32 },
-    /// It has the messages that have come back since the last missing echo.
+    /// The broker returns no echoes. `returned` has the messages that have come back anyway since the last missing echo.
     Silent { returned: HashSet<u64>, rests_until: Instant },
 }
 
-/// The number of copies of each hash.
+/// A multiset of message hashes: the number of expected copies of each.
 #[derive(Default)]
-struct Copies(HashMap<u64, u32>);
+struct EchoCounts(HashMap<u64, u32>);
 
-/// The echoes of a batch in flight, with the positions of their messages. Dropping it withdraws them.
-pub(super) struct Sending<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
+/// The expected echoes of a batch in flight, with the indexes of their messages. Dropping this guard cancels them.
+pub(super) struct InFlightEchoes<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
 
-/// The hash of an echo. Its upper half stands for the topic.
-pub(crate) fn echo_of(message: &Message, fingerprint: u64) -> u64 {
+/// The hash of an echo. Its upper 32 bits are a hash of the topic.
+pub(crate) fn own_echo_hash(message: &Message, fingerprint: u64) -> u64 {
     (order_key(message.view().topic.as_bytes()) << 32) | (fingerprint >> 32)
 }
 
-fn topic_of(echo: u64) -> u32 {
+fn topic_hash(echo: u64) -> u32 {
     (echo >> 32) as u32
 }
 
 impl OwnEchoes {
-    pub(super) fn expect(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> Sending<'_> {
-        let rests = matches!(self.state.lock().broker, Behaviour::Silent { rests_until, .. } if Instant::now() < rests_until);
+    pub(super) fn expect(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> InFlightEchoes<'_> {
+        let rests = matches!(self.state.lock().broker, EchoBehaviour::Silent { rests_until, .. } if Instant::now() < rests_until);
         let mut echoes = if rests { Vec::new() } else { echoes() };
         let mut state = self.state.lock();
-        echoes.retain(|(_, echo)| state.may_return(topic_of(*echo)));
+        echoes.retain(|(_, echo)| state.may_return(topic_hash(*echo)));
         echoes.iter().for_each(|(_, echo)| state.in_flight.add(*echo));
-        Sending(self, echoes)
+        InFlightEchoes(self, echoes)
     }
 
-    /// True if a received message with this hash is an echo.
-    pub fn claim(&self, echo: u64) -> bool {
+    /// Returns true if a received message with this hash is an echo, and consumes the expected copy.
+    pub fn take_if_echo(&self, echo: u64) -> bool {
         let State { due, sent, in_flight, broker, returning, missing } = &mut *self.state.lock();
         if !(due.take(echo) || sent.take(echo) || in_flight.take(echo)) {
             return false;
         }
-        missing.remove(&topic_of(echo));
-        returning.extend((returning.len() < TOPICS_MAX).then(|| topic_of(echo)));
+        missing.remove(&topic_hash(echo));
+        returning.extend((returning.len() < TOPICS_MAX).then(|| topic_hash(echo)));
         match broker {
-            Behaviour::Unknown => *broker = Behaviour::Echoing { credit: 1 },
-            Behaviour::Echoing { credit } => *credit = CREDIT_MAX.min(*credit + 1),
-            Behaviour::Silent { returned, .. } => {
+            EchoBehaviour::Unknown => *broker = EchoBehaviour::Echoing { credit: 1 },
+            EchoBehaviour::Echoing { credit } => *credit = CREDIT_MAX.min(*credit + 1),
+            EchoBehaviour::Silent { returned, .. } => {
                 returned.insert(echo);
                 if returned.len() >= RETURNS_MIN {
-                    *broker = Behaviour::Echoing { credit: 1 };
+                    *broker = EchoBehaviour::Echoing { credit: 1 };
                 }
                 return false;
             }
@@ -107,18 +108,18 @@ impl OwnEchoes {
         true
     }
 
-    /// Whether the broker returns the messages of this connection, if it has shown that.
+    /// Whether the broker returns the messages of this connection. `None` while that is not known yet.
     pub fn broker_echoes(&self) -> Option<bool> {
         let state = self.state.lock();
         match state.broker {
-            Behaviour::Unknown => (!state.missing.is_empty()).then_some(false),
-            Behaviour::Echoing { .. } => Some(true),
-            Behaviour::Silent { .. } => Some(false),
+            EchoBehaviour::Unknown => (!state.missing.is_empty()).then_some(false),
+            EchoBehaviour::Echoing { .. } => Some(true),
+            EchoBehaviour::Silent { .. } => Some(false),
         }
     }
 
-    /// Ends the expectations that the broker has not met, for as long as it is polled.
-    pub async fn watch(self: Arc<Self>, client: Arc<Client>) {
+    /// Runs forever, and discards the expected echoes that the broker has not returned.
+    pub async fn expire_missing_echoes(self: Arc<Self>, client: Arc<Client>) {
         let rounds = async {
             loop {
                 self.has_sent.notified().await;
@@ -128,7 +129,7 @@ impl OwnEchoes {
                 }
                 let is_waiting = !self.state.lock().due.0.is_empty();
                 if is_waiting {
-                    let _ = timeout(DRAIN_LIMIT, client.drained()).await;
+                    let _ = timeout(DRAIN_LIMIT, client.wait_drained()).await;
                 }
                 self.state.lock().end_round(Instant::now());
             }
@@ -154,30 +155,33 @@ impl State {
 
     fn may_return(&self, topic: u32) -> bool {
         self.missing.get(&topic).is_none_or(|since| match self.broker {
-            Behaviour::Unknown => false,
-            Behaviour::Echoing { .. } => since.elapsed() >= RETRY_TOPIC,
-            Behaviour::Silent { .. } => true,
+            EchoBehaviour::Unknown => false,
+            EchoBehaviour::Echoing { .. } => since.elapsed() >= RETRY_TOPIC,
+            EchoBehaviour::Silent { .. } => true,
         })
     }
 
-    /// A topic that has never come back says nothing about the others, unless it is the second one of a broker that has returned none.
+    /// Ends a check. A topic that never returned is blamed alone, unless it is the second such topic and no topic has
+    /// returned.
     fn end_round(&mut self, now: Instant) {
         let mut blames_broker = false;
-        for topic in std::mem::take(&mut self.due).0.into_keys().map(topic_of) {
+        for topic in std::mem::take(&mut self.due).0.into_keys().map(topic_hash) {
             let is_alone = !self.returning.contains(&topic) && self.missing.len() < TOPICS_MAX;
             self.missing.extend(is_alone.then_some((topic, now)));
             blames_broker |= !is_alone || (self.returning.is_empty() && self.missing.len() > 1);
         }
         if blames_broker {
             self.broker = match self.broker {
-                Behaviour::Echoing { credit: credit @ 1.. } => Behaviour::Echoing { credit: credit - 1 },
-                _ => Behaviour::Silent { returned: HashSet::new(), rests_until: now + REST },
+                EchoBehaviour::Echoing { credit: credit @ 1.. } => {
+                    EchoBehaviour::Echoing { credit: credit - 1 }
+                }
+                _ => EchoBehaviour::Silent { returned: HashSet::new(), rests_until: now + REST },
             };
         }
     }
 }
 
-impl Copies {
+impl EchoCounts {
     fn add(&mut self, echo: u64) {
         if self.0.len() < ROUND_MAX {
             *self.0.entry(echo).or_default() += 1;
@@ -191,8 +195,8 @@ impl Copies {
     }
 }
 
-impl Sending<'_> {
-    /// The echoes of the messages that the broker has taken join the next round.
+impl InFlightEchoes<'_> {
+    /// Moves the echoes of the messages that the broker has accepted to the next check.
     pub fn finish(mut self, is_taken: impl Fn(usize) -> bool) {
         let mut state = self.0.state.lock();
         for (at, echo) in self.1.drain(..) {
@@ -206,7 +210,7 @@ impl Sending<'_> {
     }
 }
 
-impl Drop for Sending<'_> {
+impl Drop for InFlightEchoes<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         self.1.iter().for_each(|(_, echo)| _ = state.in_flight.take(*echo));
@@ -221,7 +225,7 @@ mod tests {
     fn round(own: &OwnEchoes, echo: u64, comes_back: bool) -> bool {
         own.expect(|| vec![(0, echo)]).finish(|_| true);
         own.state.lock().begin_round();
-        let is_dropped = comes_back && own.claim(echo);
+        let is_dropped = comes_back && own.take_if_echo(echo);
         own.state.lock().end_round(Instant::now() - REST);
         is_dropped
     }
@@ -229,11 +233,11 @@ mod tests {
     #[test]
     fn an_echo_is_dropped_once_and_only_within_its_round() {
         let own = OwnEchoes::default();
-        assert_eq!([round(&own, 1, true), own.claim(1)], [true, false]);
-        assert_eq!([round(&own, 2, false), own.claim(2), round(&own, 3, true)], [false, false, true]);
+        assert_eq!([round(&own, 1, true), own.take_if_echo(1)], [true, false]);
+        assert_eq!([round(&own, 2, false), own.take_if_echo(2), round(&own, 3, true)], [false, false, true]);
         own.expect(|| vec![(0, 4)]).finish(|_| false);
         drop(own.expect(|| vec![(0, 5)]));
-        assert_eq!([own.claim(4), own.claim(5)], [false; 2]);
+        assert_eq!([own.take_if_echo(4), own.take_if_echo(5)], [false; 2]);
     }
 
     #[test]

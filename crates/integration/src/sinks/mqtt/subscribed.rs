@@ -1,5 +1,5 @@
-//! The filters that a persistent session at another broker may have. They are in a file, so that a filter that was removed from the
-//! settings is also unsubscribed after a restart. The loss of the file only leaves such filters behind.
+//! The filters that a persistent session at a remote broker may have. They are saved in a file, so that a filter that was
+//! removed from the settings is also unsubscribed after a restart. If the file is lost, such filters merely stay subscribed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const FORMAT: u32 = 1;
 
-pub(crate) struct Subscribed {
+pub(crate) struct RemoteFilterFile {
     path: PathBuf,
     filters: BTreeSet<String>,
 }
@@ -24,21 +24,23 @@ struct Content {
     filters: BTreeSet<String>,
 }
 
-impl Subscribed {
+impl RemoteFilterFile {
     /// Reads the file of a bridge or resource, and adds the filters of its settings.
-    pub async fn load(node: &Node, name: &str, wanted: &Subscriptions) -> Subscribed {
+    pub async fn load(node: &Node, name: &str, wanted: &Subscriptions) -> RemoteFilterFile {
         let file = format!("remote_subscriptions/{:016x}.json", xxh3_64(name.as_bytes()));
         let path = node.settings().node.data_dir.join(file);
         let copy = path.clone();
         let read = spawn_blocking(|| serde_json::from_slice::<Content>(&fs::read(copy).ok()?).ok());
         let content = read.await.ok().flatten().filter(|content| content.format == FORMAT);
-        let mut subscribed = Subscribed { path, filters: content.map(|it| it.filters).unwrap_or_default() };
+        let mut subscribed =
+            RemoteFilterFile { path, filters: content.map(|it| it.filters).unwrap_or_default() };
         subscribed.store(subscribed.filters.iter().chain(wanted.keys()).cloned().collect()).await;
         subscribed
     }
 
-    /// Has a client unsubscribe the filters that it does not want. The future then keeps the file up to date.
-    pub fn follow(mut self, client: &Client) -> impl Future<Output = ()> + use<> {
+    /// Makes the client unsubscribe from saved filters that are no longer wanted. The returned future keeps the file up to
+    /// date.
+    pub fn sync_with_client(mut self, client: &Client) -> impl Future<Output = ()> + use<> {
         client.set_former_filters(self.filters.clone());
         let mut status = client.status();
         async move {

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const INFLIGHT_DEFAULT: u16 = 32;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const ANSWER_LIMIT_DEFAULT: Duration = Duration::from_secs(20);
-/// The defaults of 4.4 name these example files, which an installation need not have.
+/// The example TLS files that are the defaults in EMQ X 4.4. An installation may not have them.
 pub const EXAMPLE_FILES: [&str; 3] =
     ["etc/certs/cacert.pem", "etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
 
@@ -20,7 +20,7 @@ pub const EXAMPLE_FILES: [&str; 3] =
 pub struct Address(pub ServerAddress);
 
 impl Address {
-    /// An error does not quote the text, which may be a URL with a password.
+    /// Parses `HOST` or `HOST:PORT`. An error does not quote the text, which may be a URL with a password.
     pub fn parse(text: &str) -> Result<Address, String> {
         if text.contains('@') && !text.contains([':', '/']) {
             return Err("address names a node, but FlockMQ does not speak Erlang RPC: use HOST:PORT of an MQTT listener of the other broker".into());
@@ -30,18 +30,18 @@ impl Address {
         address.map(Address).ok_or_else(|| "address must be HOST or HOST:PORT, without a scheme".into())
     }
 
-    /// Identifies the broker on all nodes.
+    /// A hash of the address that identifies the remote broker, and is the same on all nodes.
     pub fn key(&self) -> u64 {
         xxh3_64(self.0.to_string().to_lowercase().replace("localhost:", "127.0.0.1:").as_bytes())
     }
 
-    /// Reads the files of TLS.
+    /// Builds the connection settings for the broker, and reads the TLS files.
     pub fn server(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
         let is_missing_example = |file: &mut PathBuf| {
             EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists()
         };
         if let Some(tls) = &mut tls {
-            // A missing file of authorities stays an error: those of the system must not silently replace it.
+            // A missing CA file stays an error, because the system's CA certificates must not silently replace it.
             tls.certfile.take_if(is_missing_example);
             tls.keyfile.take_if(is_missing_example);
         }
@@ -50,7 +50,7 @@ impl Address {
         } else {
             retry_interval.max(Duration::from_secs(1))
         };
-        Ok(Server::all(
+        Ok(Server::for_addresses(
             std::slice::from_ref(&self.0),
             tls.as_ref(),
             TimeLimits { connect: CONNECT_LIMIT, answer },
@@ -73,7 +73,7 @@ impl Mountpoint {
         Ok(Mountpoint(prefix))
     }
 
-    /// `None` if the result is too long for a topic.
+    /// Prepends the mount point to a topic. Returns `None` if the result is too long for a topic.
     pub fn mount(&self, topic: &str) -> Option<String> {
         Some([&self.0, topic].concat()).filter(|topic| topic.len() <= usize::from(u16::MAX))
     }
@@ -84,7 +84,7 @@ pub fn parse_filter(filter: &str) -> Result<ParsedFilter<'_>, String> {
     ParsedFilter::parse(filter, None).filter(|_| fits).ok_or_else(|| format!("{filter:?} is no topic filter"))
 }
 
-pub fn version(proto_ver: &str) -> Version {
+pub fn parse_mqtt_version(proto_ver: &str) -> Version {
     match proto_ver {
         "mqttv3" => Version::V31,
         "mqttv5" => Version::V5,
@@ -92,7 +92,7 @@ pub fn version(proto_ver: &str) -> Version {
     }
 }
 
-/// Twelve digits leave ten characters of the 23 that MQTT 3.1 allows.
+/// Appends `_` and 12 random hex digits. That leaves 10 of the 23 characters that MQTT 3.1 allows in a client id.
 pub fn with_random_suffix(client_id: &str) -> String {
     format!("{client_id}_{:012x}", u64::from_ne_bytes(platform::random::bytes()) >> 16)
 }

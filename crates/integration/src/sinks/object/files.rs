@@ -1,4 +1,4 @@
-//! The resource `backend_file`: a directory below `data/files`, where the node keeps nothing of its own.
+//! The resource `backend_file`: a directory below `data/files`, where the node stores none of its own data.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -12,20 +12,20 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::line::is_folder;
-use super::{Object, ObjectSink, Store};
+use super::line::is_valid_folder;
+use super::{Object, ObjectSink, ObjectStore};
 use crate::component::ResourceType;
 use crate::delivery::{Outcome, Sink};
 use crate::environment::Environment;
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 
-/// The folder in which files are written. It is on the same file system, also if the directory is a mount point.
+/// The subfolder for files that are being written. It is on the same file system, even if the directory is a mount point.
 const UNFINISHED: &str = ".unfinished";
-/// An older unfinished file was left by a crash. A younger one may be that of another resource or node.
+/// An unfinished file of this age was left by a crash. A newer file may still be in use by another resource or node.
 const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(3_600);
 const THREADS_MAX: usize = 4;
 const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// Small files may use up the inodes before the bytes.
+/// Minimum number of free inodes. Small files may use up the inodes before the disk space.
 const FREE_INODES_MIN: u64 = 1_000;
 
 #[rustfmt::skip]
@@ -35,9 +35,9 @@ pub const BACKEND_FILE: ResourceType = ResourceType {
     title: ["Files", "文件"],
     description: ["A directory on each node.", "每个节点上的一个目录。"],
     fields: &[
-        Field::new("dir", Kind::Text, ["Directory", "目录"],
+        Field::new("dir", FieldKind::Text, ["Directory", "目录"],
             ["A path below `data/files`.", "`data/files` 之下的路径。"]).default("archive").required(),
-        Field::new("min_free_bytes", Kind::Bytes, ["Free space", "保留空间"],
+        Field::new("min_free_bytes", FieldKind::Bytes, ["Free space", "保留空间"],
             ["Records wait while the disk has less free space, which the node needs itself.", "磁盘可用空间低于此值时记录将等待，以便为节点自身保留空间。"]).default("512MB"),
     ],
     open,
@@ -45,7 +45,7 @@ pub const BACKEND_FILE: ResourceType = ResourceType {
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let dir = config.text("dir").trim().trim_end_matches('/');
-    if !is_folder(dir.as_bytes()) {
+    if !is_valid_folder(dir.as_bytes()) {
         return Err("dir must be a relative path below data/files, such as archive, and no part of it may begin with a dot".into());
     }
     let directory = Directory {
@@ -53,18 +53,18 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         data_dir: environment.data_dir.clone(),
         free_bytes_min: config.bytes("min_free_bytes"),
     };
-    let store = Files { directory: Arc::new(directory), threads: Arc::new(Semaphore::new(THREADS_MAX)) };
+    let store = FileStore { directory: Arc::new(directory), threads: Arc::new(Semaphore::new(THREADS_MAX)) };
     Ok(Arc::new(ObjectSink { store, pool_size: THREADS_MAX }))
 }
 
-struct Files {
+struct FileStore {
     directory: Arc<Directory>,
-    /// A job keeps its permit after a time-out, so a disk that hangs takes no further threads.
+    /// Limits the blocking threads. A job keeps its permit after a timeout, so a hanging disk cannot occupy more threads.
     threads: Arc<Semaphore>,
 }
 
-impl Files {
-    async fn run<T: Send + 'static>(
+impl FileStore {
+    async fn run_blocking<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Directory) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
@@ -77,24 +77,24 @@ impl Files {
     }
 }
 
-impl Store for Files {
+impl ObjectStore for FileStore {
     async fn put(&self, object: Object) -> Outcome {
         let put = |directory: &Directory| {
             directory.check()?;
-            Ok(directory.put(object).unwrap_or_else(|why| outcome_of(&why, &directory.path)))
+            Ok(directory.put(object).unwrap_or_else(|why| write_error_outcome(&why, &directory.path)))
         };
-        self.run(put).await.unwrap_or_else(Outcome::Retry)
+        self.run_blocking(put).await.unwrap_or_else(Outcome::Retry)
     }
 
     async fn check(&self) -> Result<(), String> {
-        self.run(Directory::check).await
+        self.run_blocking(Directory::check).await
     }
 }
 
-/// The outcome for an error of a write. A name that cannot be a folder is rejected before that.
-pub(super) fn outcome_of(error: &io::Error, directory: &Path) -> Outcome {
+/// Maps a write error to an outcome. Records with an invalid folder name have been rejected earlier.
+pub(super) fn write_error_outcome(error: &io::Error, directory: &Path) -> Outcome {
     let cause = format!("{}: {error}", directory.display());
-    // The other folders may be writable.
+    // A permission error may affect only this folder, while other folders are writable.
     if error.kind() == io::ErrorKind::PermissionDenied {
         Outcome::Blocked(cause)
     } else {
@@ -102,7 +102,7 @@ pub(super) fn outcome_of(error: &io::Error, directory: &Path) -> Outcome {
     }
 }
 
-/// Its methods block.
+/// The target directory of a file sink. All its methods do blocking I/O.
 struct Directory {
     path: PathBuf,
     data_dir: PathBuf,
@@ -148,13 +148,13 @@ impl Directory {
         Ok(Outcome::Delivered)
     }
 
-    /// Returns a path for a new file, and removes the remains of crashes.
+    /// Returns a temporary path for a new file, and removes unfinished files that crashes have left.
     fn unfinished_path(&self) -> io::Result<PathBuf> {
         let folder = self.path.join(UNFINISHED);
         create_folder(&folder)?;
         let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
         for entry in folder.read_dir()?.flatten().filter(|entry| age(entry) > Some(UNFINISHED_AGE_MAX)) {
-            // Another job may be faster.
+            // Errors are ignored, because another job may have removed the file first.
             let _ = fs::remove_file(entry.path());
         }
         Ok(folder.join(format!("{:016x}", u64::from_ne_bytes(platform::random::bytes()))))

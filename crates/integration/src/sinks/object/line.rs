@@ -1,41 +1,43 @@
-//! The data of a record for an object. Its parts are the id, the compression, the folder and the line.
+//! The record data of the S3 and file sinks. Its parts are the record id, the compression flag, the folder and the line.
 
 use rules::{Escape, Template, Value};
 use serde::de::IgnoredAny;
 
-use crate::component::{Encoder, Origin};
+use crate::component::{Encoder, ResultOrigin};
 use crate::form::Params;
 use crate::record_id::RecordId;
-use crate::sinks::data::{Format, Reader, Writer};
+use crate::sinks::data::{Format, PartReader, PartWriter};
 
-/// A key of S3 has up to 1,024 bytes, of which the name in the folder needs some.
+/// Maximum length of a folder path. An S3 key has up to 1,024 bytes, and must also hold the object name.
 const FOLDER_BYTES_MAX: usize = 900;
-/// The limit of file systems.
+/// Maximum length of one path segment, which is the usual limit of file systems.
 const SEGMENT_BYTES_MAX: usize = 255;
 
 #[derive(Clone, Copy)]
 pub(super) struct Line<'a> {
     pub id: RecordId,
     pub is_compressed: bool,
-    /// Empty: the date.
+    /// The folder of the object. If it is empty, the date is used.
     pub folder: &'a str,
     pub text: &'a [u8],
 }
 
 impl<'a> Line<'a> {
     pub fn parse(data: &'a [u8]) -> Option<Line<'a>> {
-        let mut parts = Reader::new(Format::Object, data)?;
+        let mut parts = PartReader::new(Format::Object, data)?;
         Some(Line {
             id: RecordId(parts.next()?.try_into().ok()?),
             is_compressed: parts.next()? == [1],
-            folder: parts.next_text().filter(|folder| folder.is_empty() || is_folder(folder.as_bytes()))?,
+            folder: parts
+                .next_text()
+                .filter(|folder| folder.is_empty() || is_valid_folder(folder.as_bytes()))?,
             text: parts.next()?,
         })
     }
 }
 
-/// True for a relative path that leads downwards and to nothing hidden.
-pub(super) fn is_folder(path: &[u8]) -> bool {
+/// True for a relative path without control characters, in which no segment is empty, too long or starts with a dot.
+pub(super) fn is_valid_folder(path: &[u8]) -> bool {
     let is_name = |name: &[u8]| (1..=SEGMENT_BYTES_MAX).contains(&name.len()) && name[0] != b'.';
     path.len() <= FOLDER_BYTES_MAX && !path.iter().any(u8::is_ascii_control) && segments(path).all(is_name)
 }
@@ -44,18 +46,18 @@ fn segments(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/')
 }
 
-pub(super) struct Templates {
+pub(super) struct ObjectLineEncoder {
     folder: Template,
     line: Template,
     is_compressed: bool,
 }
 
-impl Templates {
-    pub fn new(params: &Params) -> Result<Templates, String> {
+impl ObjectLineEncoder {
+    pub fn new(params: &Params) -> Result<ObjectLineEncoder, String> {
         let template = |name, escape| {
             Template::new(params.text(name).trim(), escape).map_err(|why| format!("{name}: {why}"))
         };
-        let templates = Templates {
+        let templates = ObjectLineEncoder {
             folder: template("key", Escape::UrlPath)?,
             line: template("payload_tmpl", Escape::Body)?,
             is_compressed: params.text("compression") == "gzip",
@@ -67,11 +69,12 @@ impl Templates {
     fn write_folder(&self, result: &Value<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let start = out.len();
         self.folder.render(result, out).map_err(|why| format!("key: {why}"))?;
-        let is_valid = |out: &[u8]| out.len() == start || is_folder(&out[start..]);
+        let is_valid = |out: &[u8]| out.len() == start || is_valid_folder(&out[start..]);
         if is_valid(out) {
             return Ok(());
         }
-        // Topics such as `/a//.b` are valid, so their records need a place too.
+        // Topics such as `/a//.b` are valid in MQTT, so the path is repaired: empty segments are dropped, leading dots
+        // encoded.
         for segment in segments(&out.split_off(start)).filter(|segment| !segment.is_empty()) {
             out.extend((out.len() > start).then_some(b'/'));
             match segment {
@@ -87,7 +90,7 @@ impl Templates {
         ))
     }
 
-    /// A line end in a value would begin a forged record.
+    /// Renders one line. Line breaks are replaced or escaped, because a device could use them to forge a record.
     fn write_line(&self, result: &Value<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let start = out.len();
         self.line.render(result, out)?;
@@ -108,12 +111,12 @@ impl Templates {
     }
 }
 
-impl Encoder for Templates {
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut data = Writer::new(Format::Object, out);
-        data.part(&origin.record_id.0);
-        data.part(&[u8::from(self.is_compressed)]);
-        data.part_with(|out| self.write_folder(result, out))?;
-        data.part_with(|out| self.write_line(result, out))
+impl Encoder for ObjectLineEncoder {
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut data = PartWriter::new(Format::Object, out);
+        data.write_part(&origin.record_id.0);
+        data.write_part(&[u8::from(self.is_compressed)]);
+        data.write_part_with(|out| self.write_folder(result, out))?;
+        data.write_part_with(|out| self.write_line(result, out))
     }
 }

@@ -1,22 +1,22 @@
-//! The resource `backend_s3`. It signs with its configured keys only: it reads no environment variable and asks no metadata service.
+//! The resource `backend_s3`. It signs only with its configured keys, and uses no environment variables or metadata service.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use connectors::http::{Api, Reply, is_time_out};
+use connectors::http::{ApiClient, Reply, is_timeout};
 use md5::{Digest, Md5};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
 use url::{Position, Url};
 
-use super::{Object, ObjectSink, Store};
+use super::{Object, ObjectSink, ObjectStore};
 use crate::component::ResourceType;
 use crate::delivery::{Outcome, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 
-/// The clock of the node may be behind by almost this time.
+/// The validity of a request signature. It tolerates a node clock that is behind by almost this time.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
 #[rustfmt::skip]
@@ -26,19 +26,19 @@ pub const BACKEND_S3: ResourceType = ResourceType {
     title: ["S3", "S3"],
     description: ["A bucket of Amazon S3 or of a compatible object store.", "Amazon S3 或兼容对象存储的存储桶。"],
     fields: &[
-        Field::new("url", Kind::Text, ["URL", "URL"],
+        Field::new("url", FieldKind::Text, ["URL", "URL"],
             ["The endpoint without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.", "不含存储桶的端点，例如 `https://s3.eu-west-1.amazonaws.com`。"]).required(),
-        Field::new("region", Kind::Text, ["Region", "区域"], ["The region of the bucket.", "存储桶所在的区域。"]).default("us-east-1"),
-        Field::new("bucket", Kind::Text, ["Bucket", "存储桶"], ["It must exist.", "必须已存在。"]).required(),
-        Field::new("url_style", Kind::Choice(&["path", "virtual_host"]), ["URL style", "URL 风格"],
+        Field::new("region", FieldKind::Text, ["Region", "区域"], ["The region of the bucket.", "存储桶所在的区域。"]).default("us-east-1"),
+        Field::new("bucket", FieldKind::Text, ["Bucket", "存储桶"], ["It must exist.", "必须已存在。"]).required(),
+        Field::new("url_style", FieldKind::Choice(&["path", "virtual_host"]), ["URL style", "URL 风格"],
             ["The bucket is the first part of the path, or of the host name.", "存储桶位于路径开头，或位于主机名开头。"]).default("path"),
-        Field::new("access_key_id", Kind::Text, ["Access key ID", "访问密钥 ID"],
+        Field::new("access_key_id", FieldKind::Text, ["Access key ID", "访问密钥 ID"],
             ["It needs the permission `s3:PutObject`.", "需要 `s3:PutObject` 权限。"]).required(),
-        Field::new("secret_access_key", Kind::Password, ["Secret access key", "私有访问密钥"], ["It signs the requests.", "用于对请求签名。"]).required(),
-        Field::new("session_token", Kind::Password, ["Session token", "会话令牌"],
+        Field::new("secret_access_key", FieldKind::Password, ["Secret access key", "私有访问密钥"], ["It signs the requests.", "用于对请求签名。"]).required(),
+        Field::new("session_token", FieldKind::Password, ["Session token", "会话令牌"],
             ["For temporary keys. The node does not renew it.", "用于临时密钥。节点不会自动续期。"]),
-        Field::new("pool_size", Kind::Number(1, 256), ["Connections", "连接数"], ["The most connections of each node.", "每个节点的最大连接数。"]).default("8"),
-        Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
+        Field::new("pool_size", FieldKind::Number(1, 256), ["Connections", "连接数"], ["The most connections of each node.", "每个节点的最大连接数。"]).default("8"),
+        Field::new("request_timeout", FieldKind::Duration, ["Request timeout", "请求超时"],
             ["The time for an upload of up to 1 MB. A slow link needs more.", "上传最多 1 MB 的时限。链路较慢时应调大。"]).default("5s"),
         CACERTFILE, KEYFILE, CERTFILE, VERIFY.default("true"), SERVER_NAME,
     ],
@@ -55,8 +55,9 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let (bucket, pool_size, token) =
         (bucket(config)?, config.number("pool_size") as usize, text("session_token"));
     let origin = &bucket.base_url()[..Position::AfterPort];
-    let api = Api::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
-        .hiding(token);
+    let api =
+        ApiClient::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
+            .with_masked_secret(token);
     // The library leaves out an empty token.
     let credentials = Credentials::new_with_token(text("access_key_id"), text("secret_access_key"), token);
     Ok(Arc::new(ObjectSink { store: S3 { api, bucket, credentials }, pool_size }))
@@ -76,7 +77,7 @@ pub(super) fn bucket(config: &Params) -> Result<Bucket, String> {
 }
 
 struct S3 {
-    api: Api,
+    api: ApiClient,
     bucket: Bucket,
     credentials: Credentials,
 }
@@ -87,7 +88,7 @@ impl S3 {
             object.name.clone(),
             if object.is_compressed { "application/gzip" } else { "application/x-ndjson" },
         );
-        // The signature covers the body only through this digest, which a bucket with Object Lock demands too.
+        // The signature covers the body only through the MD5 digest, which a bucket with Object Lock also requires.
         let prepare = || {
             let body = object.into_bytes();
             (BASE64_STANDARD.encode(Md5::digest(&body)), body)
@@ -101,24 +102,27 @@ impl S3 {
         self.api.send("PUT", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &headers, body).await
     }
 
-    /// The rest of an error document may quote the signed request.
-    fn explain(&self, reply: &Reply) -> String {
-        self.api.explain(reply.status, &["Code", "Message"].map(|name| element(reply, name)).join(" "))
+    /// Describes an error by its code and message only, because the rest of the error document may quote the signed request.
+    fn describe_error(&self, reply: &Reply) -> String {
+        self.api.describe_error(
+            reply.status,
+            &["Code", "Message"].map(|name| xml_element_text(reply, name)).join(" "),
+        )
     }
 }
 
-impl Store for S3 {
+impl ObjectStore for S3 {
     async fn put(&self, object: Object) -> Outcome {
         let reply = match self.upload(object).await {
             Ok(reply) => reply,
-            Err(why) if is_time_out(&why) && self.check().await.is_ok() => return Outcome::Failed(why),
+            Err(why) if is_timeout(&why) && self.check().await.is_ok() => return Outcome::Failed(why),
             Err(why) => return Outcome::Retry(why),
         };
-        // The status does not tell: an expired token and a wrong region are 400 too.
-        match (reply.status, element(&reply, "Code")) {
-            // A body is the page of another server, such as the web console of the store.
+        // The status alone is not enough to classify an error: an expired token and a wrong region also give 400.
+        match (reply.status, xml_element_text(&reply, "Code")) {
+            // S3 sends no body on success. A body comes from another server, such as the web console of the object store.
             (200, _) if reply.body.trim().is_empty() => Outcome::Delivered,
-            (200, "") => Outcome::Retry(self.api.explain(200, "the answer is not that of S3")),
+            (200, "") => Outcome::Retry(self.api.describe_error(200, "the answer is not that of S3")),
             (
                 _,
                 "KeyTooLongError"
@@ -126,15 +130,17 @@ impl Store for S3 {
                 | "XMinioInvalidObjectName"
                 | "XMinioParentIsObject"
                 | "ExistingObjectIsFile",
-            ) => Outcome::Rejected(self.explain(&reply)),
-            (413, _) | (_, "EntityTooLarge") => Outcome::BatchRejected(self.explain(&reply)),
+            ) => Outcome::Rejected(self.describe_error(&reply)),
+            (413, _) | (_, "EntityTooLarge") => Outcome::BatchRejected(self.describe_error(&reply)),
             // A policy may deny some folders only.
-            (_, "AccessDenied" | "InvalidArgument") | (500, _) => Outcome::Blocked(self.explain(&reply)),
-            _ => Outcome::Retry(self.explain(&reply)),
+            (_, "AccessDenied" | "InvalidArgument") | (500, _) => {
+                Outcome::Blocked(self.describe_error(&reply))
+            }
+            _ => Outcome::Retry(self.describe_error(&reply)),
         }
     }
 
-    /// Lists the bucket. The answer to `HEAD` would not tell a wrong key from one that may only write.
+    /// Tests by listing the bucket. The response to `HEAD` would not distinguish a wrong key from a write-only key.
     async fn check(&self) -> Result<(), String> {
         let mut request = self.bucket.get_object(Some(&self.credentials), "");
         request.query_mut().insert("max-keys", "1");
@@ -142,17 +148,17 @@ impl Store for S3 {
             .api
             .send("GET", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &[], Vec::new())
             .await?;
-        match (reply.status, element(&reply, "Code")) {
+        match (reply.status, xml_element_text(&reply, "Code")) {
             (200, _) if reply.body.contains("ListBucketResult") => Ok(()),
-            (200, _) => Err(self.api.explain(200, "the answer is not that of S3")),
+            (200, _) => Err(self.api.describe_error(200, "the answer is not that of S3")),
             (403, "AccessDenied") => Ok(()),
-            _ => Err(self.explain(&reply)),
+            _ => Err(self.describe_error(&reply)),
         }
     }
 }
 
-/// Returns the text of an element of an error document.
-fn element<'a>(reply: &'a Reply, name: &str) -> &'a str {
+/// Returns the text of an XML element in an S3 error response.
+fn xml_element_text<'a>(reply: &'a Reply, name: &str) -> &'a str {
     reply
         .body
         .split_once(&format!("<{name}>"))

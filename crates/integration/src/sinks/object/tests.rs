@@ -4,14 +4,15 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::line::Templates;
+use super::line::ObjectLineEncoder;
 use super::*;
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::sinks::mock_server::{MockServer, params, record};
 
-fn templates(changes: Value) -> Templates {
-    Templates::new(&params(DATA_TO_S3.fields, json!({"payload_tmpl": "${payload}"}), changes)).unwrap()
+fn templates(changes: Value) -> ObjectLineEncoder {
+    ObjectLineEncoder::new(&params(DATA_TO_S3.fields, json!({"payload_tmpl": "${payload}"}), changes))
+        .unwrap()
 }
 
 fn files(data_dir: &Path, changes: Value) -> Result<Arc<dyn Sink>, String> {
@@ -170,7 +171,7 @@ async fn a_time_out_may_be_that_of_its_object_only_if_the_bucket_answers() {
 #[test]
 fn a_missing_right_blocks_a_file_and_trouble_of_the_disk_repeats_it() {
     use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, StorageFull};
-    let class = |kind: std::io::ErrorKind| super::files::outcome_of(&kind.into(), Path::new("d"));
+    let class = |kind: std::io::ErrorKind| super::files::write_error_outcome(&kind.into(), Path::new("d"));
     assert!(matches!(
         [PermissionDenied, StorageFull, ReadOnlyFilesystem].map(class),
         [Outcome::Blocked(_), Outcome::Retry(_), Outcome::Retry(_)]

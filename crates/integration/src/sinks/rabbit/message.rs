@@ -1,15 +1,15 @@
-//! A message as the data of a record. Its parts are two flags, the name and the type of the exchange, the id, the routing key and the payload.
+//! The record data of the RabbitMQ sink. Its parts are two flags, exchange name, exchange type, id, routing key and payload.
 
 use std::io::Write;
 
 use connectors::rabbit::{Exchange, Message, NAME_BYTES_MAX};
 use rules::{Escape, Template, Value};
 
-use crate::component::{Encoder, Origin};
+use crate::component::{Encoder, ResultOrigin};
 use crate::form::Params;
-use crate::sinks::data::{Format, Reader, Writer};
+use crate::sinks::data::{Format, PartReader, PartWriter};
 
-pub(super) struct Templates {
+pub(super) struct RabbitEncoder {
     is_durable: bool,
     rejects_unroutable: bool,
     exchange: String,
@@ -19,18 +19,18 @@ pub(super) struct Templates {
     payload: Template,
 }
 
-impl Templates {
-    pub fn new(params: &Params) -> Result<Templates, String> {
+impl RabbitEncoder {
+    pub fn new(params: &Params) -> Result<RabbitEncoder, String> {
         let (exchange, routing_key) = (params.text("exchange"), params.text("routing_key"));
         if exchange.contains("${") || !is_name(exchange) {
             return Err(format!(
                 "exchange must have up to {NAME_BYTES_MAX} bytes, without placeholders and control characters"
             ));
         }
-        let templates = Templates {
+        let templates = RabbitEncoder {
             is_durable: params.flag("durable") || params.is_at_least_once(),
             rejects_unroutable: match params.text("unroutable") {
-                // A device must not hold up its lane by a key that nobody has bound.
+                // A device must not be able to block other records by choosing a routing key that no queue is bound to.
                 "" => routing_key.contains("${"),
                 choice => choice == "reject",
             },
@@ -63,31 +63,31 @@ fn is_name(text: &str) -> bool {
     text.len() <= NAME_BYTES_MAX && !text.contains(char::is_control)
 }
 
-impl Encoder for Templates {
-    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut data = Writer::new(Format::Rabbit, out);
-        data.part(&[self.is_durable.into(), self.rejects_unroutable.into()]);
-        data.part(self.exchange.as_bytes());
-        data.part(self.exchange_type.as_bytes());
-        data.part_with(|out| write!(out, "{}", origin.record_id)).expect("a vector takes all bytes");
-        data.part_with(|out| self.write_routing_key(result, out))?;
-        data.part_with(|out| self.payload.render(result, out))
+impl Encoder for RabbitEncoder {
+    fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut data = PartWriter::new(Format::Rabbit, out);
+        data.write_part(&[self.is_durable.into(), self.rejects_unroutable.into()]);
+        data.write_part(self.exchange.as_bytes());
+        data.write_part(self.exchange_type.as_bytes());
+        data.write_part_with(|out| write!(out, "{}", origin.record_id)).expect("a vector takes all bytes");
+        data.write_part_with(|out| self.write_routing_key(result, out))?;
+        data.write_part_with(|out| self.payload.render(result, out))
     }
 }
 
-/// The data of a record.
-pub(super) struct Publish<'a> {
+/// The parsed data of a record: one message to publish to RabbitMQ.
+pub(super) struct PublishRecord<'a> {
     pub exchange: Exchange<'a>,
     pub message: Message<'a>,
     pub rejects_unroutable: bool,
 }
 
-impl<'a> Publish<'a> {
-    pub fn parse(data: &'a [u8]) -> Option<Publish<'a>> {
-        let mut parts = Reader::new(Format::Rabbit, data)?;
+impl<'a> PublishRecord<'a> {
+    pub fn parse(data: &'a [u8]) -> Option<PublishRecord<'a>> {
+        let mut parts = PartReader::new(Format::Rabbit, data)?;
         let &[is_durable, rejects_unroutable] = parts.next()? else { return None };
         let mut name = || parts.next_text().filter(|text| text.len() <= NAME_BYTES_MAX);
-        Some(Publish {
+        Some(PublishRecord {
             exchange: Exchange { name: name()?, kind: name()?, is_durable: is_durable == 1 },
             message: Message { id: name()?, routing_key: name()?, payload: parts.next()? },
             rejects_unroutable: rejects_unroutable == 1,
@@ -102,20 +102,23 @@ mod tests {
     use super::*;
 
     fn encoded(params: serde_json::Value, text: &str) -> Result<Vec<u8>, String> {
-        let (templates, mut data) = (Templates::new(&serde_json::from_value(params).unwrap())?, Vec::new());
-        templates.encode(&Value::object([("v", text.into())]), &Origin::default(), &mut data).map(|()| data)
+        let (templates, mut data) =
+            (RabbitEncoder::new(&serde_json::from_value(params).unwrap())?, Vec::new());
+        templates
+            .encode(&Value::object([("v", text.into())]), &ResultOrigin::default(), &mut data)
+            .map(|()| data)
     }
 
     #[test]
     fn at_least_once_makes_a_persistent_message_with_the_id_of_its_record() {
         let data = encoded(json!({"routing_key": "a.${v}", "delivery": "at_least_once"}), "b").unwrap();
-        let Publish { exchange, message, rejects_unroutable } = Publish::parse(&data).unwrap();
+        let PublishRecord { exchange, message, rejects_unroutable } = PublishRecord::parse(&data).unwrap();
         assert!(exchange.is_durable && rejects_unroutable);
         assert_eq!(
             (message.id.len(), message.routing_key, message.payload),
             (24, "a.b", &br#"{"v":"b"}"#[..])
         );
-        assert!((0..data.len()).all(|end| Publish::parse(&data[..end]).is_none()));
+        assert!((0..data.len()).all(|end| PublishRecord::parse(&data[..end]).is_none()));
     }
 
     #[test]

@@ -7,17 +7,18 @@ use connectors::rabbit::{Client, Confirm, Error};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::message::Publish;
-use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
+use super::message::PublishRecord;
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
 use crate::sinks::data::FOREIGN;
 
-/// A full queue may refuse a message and take the next one. So for this time after a refusal, each key has one message in flight.
+/// Time after a refusal during which each order key has only one message in flight, as a full queue could otherwise reorder
+/// them.
 const ONE_BY_ONE_FOR: Duration = Duration::from_secs(15);
 
 pub(super) struct RabbitSink {
     client: Client,
     lanes: usize,
-    /// The last refusal of each exchange.
+    /// The time at which each exchange last refused a message.
     refusals: Mutex<HashMap<String, Instant>>,
 }
 
@@ -26,9 +27,9 @@ impl RabbitSink {
         RabbitSink { client, lanes, refusals: Mutex::default() }
     }
 
-    /// Chooses the records for one attempt, which have the same exchange. Returns them with their indexes.
-    fn choose<'a>(&self, batch: &'a [Record]) -> Vec<(usize, Publish<'a>)> {
-        let mut all = batch.iter().map_while(|record| Publish::parse(&record.data)).peekable();
+    /// Selects the records for one attempt, which must all have the same exchange. Returns them with their indexes.
+    fn select_records<'a>(&self, batch: &'a [Record]) -> Vec<(usize, PublishRecord<'a>)> {
+        let mut all = batch.iter().map_while(|record| PublishRecord::parse(&record.data)).peekable();
         let Some(exchange) = all.peek().map(|first| first.exchange) else { return Vec::new() };
         let mut refusals = self.refusals.lock();
         refusals.retain(|_, at| at.elapsed() < ONE_BY_ONE_FOR);
@@ -38,7 +39,7 @@ impl RabbitSink {
     }
 
     async fn publish(&self, batch: &[Record]) -> Vec<Outcome> {
-        let (chosen, mut outcomes) = (self.choose(batch), vec![Outcome::Skipped; batch.len()]);
+        let (chosen, mut outcomes) = (self.select_records(batch), vec![Outcome::Skipped; batch.len()]);
         let Some((largest, any)) = chosen.iter().max_by_key(|(_, publish)| publish.message.payload.len())
         else {
             outcomes[0] = Outcome::Rejected(FOREIGN.into());
@@ -61,7 +62,7 @@ impl RabbitSink {
         outcomes
     }
 
-    fn outcome(&self, publish: &Publish<'_>, confirm: Confirm) -> Outcome {
+    fn outcome(&self, publish: &PublishRecord<'_>, confirm: Confirm) -> Outcome {
         let (exchange, key) = (publish.exchange.name, publish.message.routing_key);
         let unroutable =
             || format!("RabbitMQ: 312 NO_ROUTE - the exchange {exchange:?} has no queue for {key:?}");
@@ -87,16 +88,16 @@ impl Sink for RabbitSink {
         Box::pin(self.client.check())
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
-        Box::pin(async { self.client.probe().await.map(|()| Probed::Answers) })
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
+        Box::pin(async { self.client.probe().await.map(|()| ProbeResult::Answers) })
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: self.lanes, batch_max: usize::MAX, order: Order::ByLane }
+        SinkLimits { lanes: self.lanes, batch_max: usize::MAX, order: KeyOrdering::ByLane }
     }
 
     fn describe(&self, data: &[u8]) -> Value {
-        let shown = Publish::parse(data)
+        let shown = PublishRecord::parse(data)
             .map(|it| (format!("{} {}", it.exchange.name, it.message.routing_key), it.message.payload));
         let (target, payload) = shown.unwrap_or_default();
         json!({"target": target, "payload": String::from_utf8_lossy(payload)})

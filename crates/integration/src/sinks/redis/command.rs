@@ -2,10 +2,10 @@
 
 use rules::{Escape, Template, Value};
 
-use crate::component::{Encoder, Origin};
-use crate::sinks::data::{Format, Writer};
+use crate::component::{Encoder, ResultOrigin};
+use crate::sinks::data::{Format, PartWriter};
 
-/// Commands that an action cannot run, by reason.
+/// The Redis commands that an action must not run, grouped by the reason.
 const REFUSED: [(&str, &str); 3] = [
     (
         "may block",
@@ -24,7 +24,7 @@ const REFUSED: [(&str, &str); 3] = [
 ];
 
 pub(super) struct Command {
-    /// In capitals.
+    /// The name of the command, in upper case.
     name: String,
     arguments: Vec<Template>,
 }
@@ -43,7 +43,7 @@ impl Command {
         if runs_code && words.clone().take(2).any(|word| word.contains("${")) {
             return Err(format!("the script of {name} and its number of keys cannot have a placeholder"));
         }
-        // Without quotes, braces are a hash tag and not JSON.
+        // Only an argument with quotes is treated as JSON. Without quotes, braces are a Redis hash tag.
         let template =
             |word: &str| Template::new(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
         Ok(Command { name, arguments: words.map(template).collect::<Result<_, _>>()? })
@@ -51,24 +51,27 @@ impl Command {
 }
 
 impl Encoder for Command {
-    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut data = Writer::new(Format::Redis, out);
-        data.part(self.name.as_bytes());
-        self.arguments.iter().try_for_each(|argument| data.part_with(|out| argument.render(result, out)))
+    fn encode(&self, result: &Value<'_>, _: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut data = PartWriter::new(Format::Redis, out);
+        data.write_part(self.name.as_bytes());
+        self.arguments
+            .iter()
+            .try_for_each(|argument| data.write_part_with(|out| argument.render(result, out)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::data::Reader;
+    use crate::sinks::data::PartReader;
 
     #[test]
     fn a_value_stays_within_its_argument() {
         let command = Command::new("hset {${a}:${a}}\n ${empty}  {\"a\":\"${a}\"}").unwrap();
         let (result, mut data) = (Value::object([("a", "x \"\n".into()), ("empty", "".into())]), Vec::new());
-        command.encode(&result, &Origin::default(), &mut data).unwrap();
-        let words = Vec::from_iter(Reader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
+        command.encode(&result, &ResultOrigin::default(), &mut data).unwrap();
+        let words =
+            Vec::from_iter(PartReader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
         assert_eq!(words, ["HSET", "{x \"\n:x \"\n}", "", r#"{"a":"x \"\n"}"#]);
     }
 

@@ -1,13 +1,15 @@
 //! ClickHouse, by its HTTP interface. A batch is one `INSERT`.
 //!
-//! An `INSERT` takes no parameters there, so the values are escaped: as `JSONEachRow`, or as `Values` if the row has expressions.
+//! A ClickHouse `INSERT` takes no parameters, so values are escaped: as `JSONEachRow`, or as `Values` if the row has
+//! expressions.
 //!
-//! A table may skip an insert that equals an earlier one. A token from the ids of the records limits that to true repeats (ADR 0068).
+//! A table may skip an insert that equals an earlier insert. A token from the record ids limits that to real retries (ADR
+//! 0068).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use connectors::http::{Api, Reply, is_time_out, query};
+use connectors::http::{ApiClient, Reply, encode_query, is_timeout};
 use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -15,8 +17,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::action::compile;
 use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME};
-use super::lexer::{Dialect, tokens};
-use super::sink::{SqlSink, Target};
+use super::lexer::{Dialect, tokenize};
+use super::sink::{SqlDatabase, SqlSink};
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
@@ -24,22 +26,23 @@ use crate::form::{Field, Params};
 use crate::sinks::data::{FOREIGN, Format};
 use crate::sinks::servers::{PASSWORD, POOL_SIZE, REQUEST_TIMEOUT};
 
-/// Values that cannot be parsed or converted, are out of range or violate a constraint. `errorCodeToName` of the server names the codes.
+/// Error codes for values that cannot be parsed or converted, are out of range or violate a constraint. See
+/// `errorCodeToName`.
 const OF_VALUE: [u32; 30] = [
     6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407,
     441, 467, 469, 675, 676, 691,
 ];
-/// An unknown column, function, table or database, or wrong syntax.
+/// Error codes for an unknown column, function, table or database, or for wrong syntax.
 const OF_STATEMENT: [u32; 10] = [8, 10, 15, 16, 42, 46, 47, 60, 62, 81];
-/// A refused login, a read-only account or replica, exhausted quotas or disks, or a lost Keeper or quorum.
+/// Error codes for a refused login, a read-only account or replica, an exhausted quota or disk, or a lost Keeper or quorum.
 const OF_SERVER: [u32; 18] =
     [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
-/// Limits of time, memory and partitions, which a smaller batch may meet.
+/// Error codes for exceeded limits of time, memory or partitions. A smaller batch may succeed.
 const OF_SIZE: [u32; 3] = [159, 241, TOO_MANY_PARTS];
 const TOO_MANY_PARTS: u32 = 252;
-/// Wrong syntax and an unknown setting: the answers to a token before version 22.
+/// Error codes for wrong syntax and an unknown setting, with which servers before version 22 refuse a deduplication token.
 const OF_OLD_SERVER: [u32; 2] = [62, 115];
-/// An old server gets a token again after this time, as it may have been upgraded.
+/// Time after which a deduplication token is tried again with an old server, because it may have been upgraded.
 const OLD_SERVER_TIME: Duration = Duration::from_secs(600);
 const JSON_FORMAT: &str = "FORMAT JSONEachRow\n";
 
@@ -70,102 +73,105 @@ pub const DATA_TO_CLICKHOUSE: ActionType = ActionType {
 };
 
 pub(super) struct ClickHouse {
-    api: Api,
+    api: ApiClient,
     /// The path and query of all requests.
     target: String,
-    /// The time at which the server has last refused a token.
+    /// The time at which the server last refused a deduplication token.
     found_old: Mutex<Option<Instant>>,
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let (size, limit) = (config.number("pool_size") as usize, config.duration("request_timeout"));
     let (user, key) = (config.text("user"), config.text("key"));
-    let api = Api::new(config.text("server").trim(), &environment.tls(config)?, size, limit)?;
-    let api = api.with_login(if user.is_empty() && !key.is_empty() { "default" } else { user }, key)?;
-    // Without the second parameter the status may be sent before the query has ended.
-    let target = format!("/?{}", query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
+    let api = ApiClient::new(config.text("server").trim(), &environment.tls(config)?, size, limit)?;
+    let api = api.with_basic_auth(if user.is_empty() && !key.is_empty() { "default" } else { user }, key)?;
+    // Without `wait_end_of_query`, the server may send the HTTP status before the query has finished.
+    let target =
+        format!("/?{}", encode_query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
     Ok(Arc::new(SqlSink::new(Arc::new(ClickHouse { api, target, found_old: Mutex::default() }), size)))
 }
 
-impl Target for ClickHouse {
+impl SqlDatabase for ClickHouse {
     const FORMAT: Format = Format::ClickHouse;
     const DIALECT: Dialect = Dialect::ClickHouse;
 
     async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
-        let body = body(rows).ok_or_else(|| ErrorClass::Value.because(FOREIGN.into()))?;
+        let body = insert_body(rows).ok_or_else(|| ErrorClass::Value.into_error(FOREIGN.into()))?;
         let is_old = self.found_old.lock().is_some_and(|at| at.elapsed() < OLD_SERVER_TIME);
         if !is_old {
-            let reply = self.post(&self.target, with_token(rows, &body)).await?;
-            if !may_be_old(&reply) {
-                return self.expect(&reply, "").map(|()| rows.count());
+            let reply = self.post(&self.target, with_deduplication_token(rows, &body)).await?;
+            if !may_be_old_server(&reply) {
+                return self.check_reply(&reply, "").map(|()| rows.count());
             }
         }
         let reply = self.post(&format!("{}&insert_deduplicate=0", self.target), body).await?;
-        // A statement with a mistake of its own fails in both forms.
-        if !is_old && !may_be_old(&reply) {
+        // The server counts as old only if the insert without a token gets past the error. A faulty statement fails in both
+        // forms.
+        if !is_old && !may_be_old_server(&reply) {
             *self.found_old.lock() = Some(Instant::now());
         }
-        self.expect(&reply, "").map(|()| rows.count())
+        self.check_reply(&reply, "").map(|()| rows.count())
     }
 
     async fn check(&self) -> Result<(), String> {
-        self.run(b"SELECT 1".into(), "1").await.map_err(|error| error.why)
+        self.run_query(b"SELECT 1".into(), "1").await.map_err(|error| error.why)
     }
 }
 
 impl ClickHouse {
-    async fn run(&self, body: Vec<u8>, expected: &str) -> Result<(), WriteError> {
-        self.expect(&self.post(&self.target, body).await?, expected)
+    async fn run_query(&self, body: Vec<u8>, expected: &str) -> Result<(), WriteError> {
+        self.check_reply(&self.post(&self.target, body).await?, expected)
     }
 
     async fn post(&self, target: &str, body: Vec<u8>) -> Result<Reply, WriteError> {
         self.api.send("POST", target, &[], body).await.map_err(|why| {
-            if is_time_out(&why) { ErrorClass::Timeout } else { ErrorClass::Server }.because(why)
+            if is_timeout(&why) { ErrorClass::Timeout } else { ErrorClass::Server }.into_error(why)
         })
     }
 
-    /// Another answer than the expected one is a late error, or comes from another kind of server.
-    fn expect(&self, reply: &Reply, expected: &str) -> Result<(), WriteError> {
+    /// Checks the response. An unexpected body is an error that occurred after the status was sent, or comes from another
+    /// server.
+    fn check_reply(&self, reply: &Reply, expected: &str) -> Result<(), WriteError> {
         if reply.status == 200 && reply.body.trim() == expected {
             return Ok(());
         }
-        Err(class_of(reply).because(self.api.explain(reply.status, &reply.body)))
+        Err(classify_error(reply).into_error(self.api.describe_error(reply.status, &reply.body)))
     }
 }
 
-fn may_be_old(reply: &Reply) -> bool {
-    code_in(&reply.body).is_some_and(|code| OF_OLD_SERVER.contains(&code))
+fn may_be_old_server(reply: &Reply) -> bool {
+    parse_error_code(&reply.body).is_some_and(|code| OF_OLD_SERVER.contains(&code))
 }
 
-fn code_in(body: &str) -> Option<u32> {
+fn parse_error_code(body: &str) -> Option<u32> {
     body.strip_prefix("Code: ")?.split(['.', ',']).next()?.parse().ok()
 }
 
-/// Puts the token among the settings of the statement in `body`, unless its author has chosen the deduplication there.
-pub(super) fn with_token(rows: &Rows<'_>, body: &[u8]) -> Vec<u8> {
-    let [head, ..] = rows.statement.split().unwrap_or_default();
+/// Adds a deduplication token to the `SETTINGS` of the statement in `body`, unless the statement already sets one.
+pub(super) fn with_deduplication_token(rows: &Rows<'_>, body: &[u8]) -> Vec<u8> {
+    let [head, ..] = rows.statement.split_at_row().unwrap_or_default();
     let start = head.strip_suffix(JSON_FORMAT).unwrap_or_else(|| head.trim_end_matches(char::is_alphabetic));
-    let words = tokens(start, Dialect::ClickHouse).unwrap_or_default();
-    if words.iter().any(|word| word.is(&["insert_deduplication_token"])) {
+    let words = tokenize(start, Dialect::ClickHouse).unwrap_or_default();
+    if words.iter().any(|word| word.is_any_of(&["insert_deduplication_token"])) {
         return body.to_vec();
     }
     let mut hash = Xxh3::new();
     rows.ids.iter().for_each(|id| hash.update(id));
     hash.update(body);
-    // Records of release 0.3 have no id. They may come twice, but must not be skipped.
+    // Records of release 0.3 have no id. They get a random token, because a duplicate is better than a skipped insert.
     if rows.ids.len() < rows.count() {
         hash.update(&platform::random::bytes::<16>());
     }
-    let has_settings = words.iter().any(|word| word.depth == 0 && word.is(&["="]));
+    let has_settings = words.iter().any(|word| word.depth == 0 && word.is_any_of(&["="]));
     let before = if has_settings { "," } else { " SETTINGS" };
     let start_text =
         format!("{}{before} insert_deduplication_token = '{:032x}' ", start.trim_end(), hash.digest128());
     [start_text.as_bytes(), &body[start.len()..]].concat()
 }
 
-/// The status says little: older servers answer most errors with 500.
-pub(super) fn class_of(Reply { status, body }: &Reply) -> ErrorClass {
-    match (code_in(body), status) {
+/// Classifies an error mainly by its ClickHouse code, because older servers answer most errors with status 500.
+pub(super) fn classify_error(Reply { status, body }: &Reply) -> ErrorClass {
+    match (parse_error_code(body), status) {
         (Some(TOO_MANY_PARTS), _) if !body.contains("Too many partitions") => ErrorClass::Server,
         (Some(code), _) if OF_VALUE.contains(&code) => ErrorClass::Value,
         (Some(code), _) if OF_STATEMENT.contains(&code) => ErrorClass::Statement,
@@ -177,12 +183,12 @@ pub(super) fn class_of(Reply { status, body }: &Reply) -> ErrorClass {
     }
 }
 
-/// Returns the statement with its data; `None`: it is no `INSERT`.
-pub(super) fn body(rows: &Rows<'_>) -> Option<Vec<u8>> {
-    let [head, row, _] = rows.statement.split()?;
+/// Returns the request body: the statement with its rows. Returns `None` if the statement is not an `INSERT`.
+pub(super) fn insert_body(rows: &Rows<'_>) -> Option<Vec<u8>> {
+    let [head, row, _] = rows.statement.split_at_row()?;
     let (pieces, is_json) = (Vec::from_iter(row.split(Statement::PARAMETER)), row.starts_with('{'));
     let mut out = head.as_bytes().to_vec();
-    for (index, parameters) in rows.each().enumerate() {
+    for (index, parameters) in rows.iter_rows().enumerate() {
         if index > 0 {
             out.push(if is_json { b'\n' } else { b',' });
         }
@@ -209,21 +215,21 @@ fn write_literal(kind: ParameterKind, bytes: &[u8], out: &mut Vec<u8>) {
             out.extend_from_slice(bytes);
         }
         ParameterKind::Array => match serde_json::from_slice(bytes) {
-            Ok(array) => write_item(&array, out),
+            Ok(array) => write_json_as_literal(&array, out),
             Err(_) => write_literal(ParameterKind::Text, bytes, out),
         },
         ParameterKind::Text | ParameterKind::Object => write_string(bytes, b'\'', b"\\x", out),
     }
 }
 
-/// The parser of JSON limits the depth.
-fn write_item(item: &Value, out: &mut Vec<u8>) {
+/// Writes a JSON value as an SQL literal. The recursion is safe, because the JSON parser limits the depth.
+fn write_json_as_literal(item: &Value, out: &mut Vec<u8>) {
     let kind = match item {
         Value::Array(items) => {
             out.push(b'[');
             for (index, item) in items.iter().enumerate() {
                 out.extend((index > 0).then_some(b','));
-                write_item(item, out);
+                write_json_as_literal(item, out);
             }
             return out.push(b']');
         }
@@ -236,7 +242,8 @@ fn write_item(item: &Value, out: &mut Vec<u8>) {
     write_literal(kind, item.to_string().as_bytes(), out);
 }
 
-/// Writes the quote, backslashes and control characters as `escape` and two digits. The server takes all other bytes, also in JSON.
+/// Writes a quoted string. Quotes, backslashes and control bytes become `escape` and two hex digits; other bytes stay, even
+/// in JSON.
 fn write_string(text: &[u8], quote: u8, escape: &[u8], out: &mut Vec<u8>) {
     out.push(quote);
     for &byte in text {

@@ -4,40 +4,44 @@ use std::sync::Arc;
 
 use connectors::sql::{Account, Database, WritePool};
 
-use super::sink::{SqlSink, Target};
+use super::sink::{SqlDatabase, SqlSink};
 use crate::delivery::Sink;
 use crate::environment::Environment;
-use crate::form::{Field, Kind, Params};
+use crate::form::{Field, FieldKind, Params};
 use crate::sinks::servers::{addresses, secret, servers, tls};
 
 pub(super) const SERVER: Field = Field::new(
     "server",
-    Kind::Text,
+    FieldKind::Text,
     ["Server", "服务器"],
     ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"],
 )
 .required();
-pub(super) const DATABASE: Field =
-    Field::new("database", Kind::Text, ["Database", "数据库"], ["The name of the database.", "数据库名称。"]);
+pub(super) const DATABASE: Field = Field::new(
+    "database",
+    FieldKind::Text,
+    ["Database", "数据库"],
+    ["The name of the database.", "数据库名称。"],
+);
 pub(super) const USERNAME: Field = Field::new(
     "username",
-    Kind::Text,
+    FieldKind::Text,
     ["User name", "用户名"],
     ["The account of the nodes.", "节点使用的账号。"],
 );
 
 #[rustfmt::skip]
-pub(super) const SQL: Field = Field::new("sql", Kind::LongText, ["Statement", "SQL 语句"],
+pub(super) const SQL: Field = Field::new("sql", FieldKind::LongText, ["Statement", "SQL 语句"],
     ["One statement. Placeholders stand for values, with or without quotes.", "一条 SQL 语句。占位符代表值，可带引号，也可不带。"])
     .default("INSERT INTO messages (clientid, topic, payload) VALUES (${clientid}, ${topic}, ${payload})").required();
 #[rustfmt::skip]
-pub const INSERT_NULL: Field = Field::new("sql_insert_null", Kind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
+pub const INSERT_NULL: Field = Field::new("sql_insert_null", FieldKind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
     ["A missing value becomes NULL instead of the text `undefined`.", "缺失的值写为 NULL，而不是文本 `undefined`。"]).default("false");
 #[rustfmt::skip]
-pub(super) const INSERT_MODE: Field = Field::new("insert_mode", Kind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
+pub(super) const INSERT_MODE: Field = Field::new("insert_mode", FieldKind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
     ["With `sync` the PUBACK waits for the first answer of the database.", "`sync` 表示 PUBACK 等待数据库的首次应答。"]).default("async");
 #[rustfmt::skip]
-pub const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Number(0, 3_600_000), ["Sync timeout", "同步超时"],
+pub const SYNC_TIMEOUT: Field = Field::new("sync_timeout", FieldKind::Number(0, 3_600_000), ["Sync timeout", "同步超时"],
     ["Milliseconds that a PUBACK may wait with `sync`.", "`sync` 模式下 PUBACK 最长等待的毫秒数。"]).default("5000");
 
 /// Prepares the connections to PostgreSQL or MySQL.
@@ -47,7 +51,7 @@ pub(super) fn open<D: Database>(
     default_port: u16,
 ) -> Result<Arc<dyn Sink>, String>
 where
-    WritePool<D>: Target,
+    WritePool<D>: SqlDatabase,
 {
     let address = addresses(config, "server", default_port).ok().filter(|all| all.len() == 1);
     let address = address.ok_or("server must be one HOST or HOST:PORT")?;

@@ -6,7 +6,7 @@ use connectors::sql::{Rows, WriteError, WritePool};
 use super::action::compile;
 use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME, open};
 use super::lexer::Dialect;
-use super::sink::Target;
+use super::sink::SqlDatabase;
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::environment::{CACERTFILE, CERTFILE, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::Field;
@@ -38,7 +38,7 @@ pub const DATA_TO_MYSQL: ActionType = ActionType {
     behaviour: Behaviour::Send(compile::<WritePool<Mysql>>),
 };
 
-impl Target for WritePool<Mysql> {
+impl SqlDatabase for WritePool<Mysql> {
     const FORMAT: Format = Format::Mysql;
     const DIALECT: Dialect = Dialect::Mysql;
 
@@ -50,7 +50,7 @@ impl Target for WritePool<Mysql> {
         WritePool::check(self).await
     }
 
-    /// The server limits only the wait for a lock.
+    /// Blames the row for any timeout except error 1205, the lock wait timeout, which is the only time limit of the server.
     fn blames_row_for(time_out: &str) -> bool {
         !time_out.contains("error 1205")
     }

@@ -6,7 +6,7 @@ use connectors::sql::{Rows, WriteError, WritePool};
 use super::action::compile;
 use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME, open};
 use super::lexer::Dialect;
-use super::sink::Target;
+use super::sink::SqlDatabase;
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::environment::{CACERTFILE, CERTFILE, KEYFILE, SERVER_NAME, VERIFY};
 use crate::sinks::data::Format;
@@ -58,7 +58,7 @@ pub const DATA_TO_TIMESCALEDB: ActionType = ActionType {
     ..DATA_TO_PGSQL
 };
 
-impl Target for WritePool<Postgresql> {
+impl SqlDatabase for WritePool<Postgresql> {
     const FORMAT: Format = Format::Pgsql;
     const DIALECT: Dialect = Dialect::Postgresql;
 
@@ -70,7 +70,8 @@ impl Target for WritePool<Postgresql> {
         WritePool::check(self).await
     }
 
-    /// The server cancels a slow statement by itself. Silence is that of a commit, which may wait for a standby.
+    /// Blames the row only if the server cancelled a slow statement. Any other timeout is a commit, which may wait for a
+    /// standby.
     fn blames_row_for(time_out: &str) -> bool {
         time_out.contains("error 57014")
     }

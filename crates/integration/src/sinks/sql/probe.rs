@@ -5,27 +5,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use connectors::sql::{ErrorClass, Parameter, Rows, Statement, WriteError};
 use platform::Clock;
 
-use super::sink::{Latest, Target, leading_rows};
-use crate::delivery::Probed;
+use super::sink::{CurrentStatement, SqlDatabase, leading_rows};
+use crate::delivery::ProbeResult;
 use crate::record_id::RecordId;
 use crate::sinks::data::Format;
-use crate::sinks::witness::Witness;
+use crate::sinks::witness::LastDelivered;
 
-/// The witness of one statement.
+/// Probes a database by writing the last delivered row of one statement again, and rolling it back.
 #[derive(Default)]
 pub(super) struct RowProbe {
-    witness: Witness,
+    witness: LastDelivered,
     is_tested: AtomicBool,
-    /// The server refuses a repeated row even while it is healthy, as a trigger against old readings does.
+    /// Whether the server refuses a repeated row even when it is healthy, for example by a trigger against outdated
+    /// readings.
     is_useless: AtomicBool,
 }
 
 impl RowProbe {
-    /// Keeps a row that the server has just taken. The first one shows whether a healthy server passes the probe.
-    pub async fn keep<T: Target>(&self, target: &T, latest: &Latest, data: &[u8]) {
-        self.witness.keep(data);
-        if self.row::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
-            // The box keeps a second write out of the future of each batch.
+    /// Remembers a row that the server has just accepted. The first row is probed at once, to test that a healthy server
+    /// passes.
+    pub async fn remember_row<T: SqlDatabase>(&self, target: &T, latest: &CurrentStatement, data: &[u8]) {
+        self.witness.remember(data);
+        if self.trial_row::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
+            // Boxing keeps the state of a second write out of the future of each batch.
             let class = Box::pin(self.run(target, latest)).await.err().map(|error| error.class);
             let is_useless = !matches!(
                 class,
@@ -35,8 +37,8 @@ impl RowProbe {
         }
     }
 
-    /// The record to try, if there is one and the server can take it back.
-    pub fn row<T: Target>(&self, latest: &Latest) -> Option<Vec<u8>> {
+    /// The record to write in a probe, if there is one and the server can roll it back.
+    pub fn trial_row<T: SqlDatabase>(&self, latest: &CurrentStatement) -> Option<Vec<u8>> {
         // ClickHouse has no rollback, and a procedure may commit by itself.
         let first_word = latest.statement.split_whitespace().next();
         let has_rollback = T::FORMAT != Format::ClickHouse
@@ -44,23 +46,28 @@ impl RowProbe {
         (has_rollback && !self.is_useless.load(Ordering::Relaxed)).then(|| self.witness.data())?
     }
 
-    /// Without a row the server only checks the statement.
-    pub async fn run<T: Target>(&self, target: &T, latest: &Latest) -> Result<Probed, WriteError> {
-        let (data, new_id) = (self.row::<T>(latest), RecordId::next(Clock::epoch()).to_string());
+    /// Runs the probe. If no row is available, the server only checks the statement.
+    pub async fn run<T: SqlDatabase>(
+        &self,
+        target: &T,
+        latest: &CurrentStatement,
+    ) -> Result<ProbeResult, WriteError> {
+        let (data, new_id) = (self.trial_row::<T>(latest), RecordId::next(Clock::epoch()).to_string());
         let stored = leading_rows(T::FORMAT, data.as_deref().into_iter());
         let mut rows = Rows::new(Statement(&latest.statement));
         rows.is_trial = true;
-        for row in stored.iter().filter(|it| it.statement.0 == latest.statement).flat_map(Rows::each) {
-            // With its old id the row would be skipped as a duplicate, and meet no `AFTER` trigger.
+        for row in stored.iter().filter(|it| it.statement.0 == latest.statement).flat_map(Rows::iter_rows) {
+            // With its old id, the row would be skipped as a duplicate, and no `AFTER` trigger would run.
             let bytes =
                 |at: usize| if latest.id_places.contains(&at) { new_id.as_bytes() } else { row[at].bytes };
             rows.push((0..row.len()).map(|at| Parameter { kind: row[at].kind, bytes: bytes(at) }));
         }
         match target.write(&rows).await {
-            Ok(1..) => Ok(Probed::Writes),
-            // The row may break a unique key now. That is checked after privileges, locks and `BEFORE` triggers.
+            Ok(1..) => Ok(ProbeResult::Writes),
+            // A value error still passes: the row may violate a unique key, which is checked after privileges, locks and
+            // `BEFORE` triggers.
             Err(error) if error.class != ErrorClass::Value => Err(error),
-            _ => Ok(Probed::Answers),
+            _ => Ok(ProbeResult::Answers),
         }
     }
 }

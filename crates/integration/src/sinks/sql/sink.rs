@@ -12,39 +12,40 @@ use tokio::sync::Semaphore;
 
 use super::lexer::Dialect;
 use super::probe::RowProbe;
-use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
-use crate::sinks::data::{FOREIGN, Format, Reader};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
+use crate::sinks::data::{FOREIGN, Format, PartReader};
 
-/// After a deadlock an action writes one batch at a time for so long. Its lanes would deadlock again and again.
+/// Time after a deadlock during which an action writes one batch at a time, because parallel batches would deadlock again.
 const SERIAL_TIME: Duration = Duration::from_secs(600);
-/// An error may quote a whole payload.
+/// Maximum length of an error text, which could otherwise quote a whole payload.
 const CAUSE_CHARACTERS_MAX: usize = 400;
-/// Begins the last part of a ClickHouse record: a byte that is no kind of parameter, so that release 0.3 ends the row there, and the
-/// number of the format of this part. In format 1 the id of the record follows. A part of another format is left out.
+/// The first two bytes of the last part of a ClickHouse record. The first is not a valid parameter kind, so that release 0.3
+/// ends the row there. The second is the format version: in version 1 the record id follows, and other versions are ignored.
 pub(super) const ID_HEAD: [u8; 2] = [0xff, 1];
 
 /// The connections to a database.
-pub(super) trait Target: Send + Sync + 'static {
+pub(super) trait SqlDatabase: Send + Sync + 'static {
     const FORMAT: Format;
     const DIALECT: Dialect;
 
-    /// Commits the first rows within a time limit, and returns their number. Without rows it checks the statement. See also
-    /// [`Rows::is_trial`].
+    /// Commits the first rows within a time limit, and returns their number. With no rows, it only checks the statement. See
+    /// also [`Rows::is_trial`].
     fn write(&self, rows: &Rows<'_>) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     fn check(&self) -> impl Future<Output = Result<(), String>> + Send;
 
-    /// True if a row may be the cause of this time-out, and a probe would fail otherwise.
+    /// True if a row may have caused this timeout. It must be a timeout that would also fail a probe if the server were the
+    /// cause.
     fn blames_row_for(_time_out: &str) -> bool {
         false
     }
 }
 
-/// The statement that an action has now. Waiting records may have earlier ones.
+/// The current SQL statement of an action. Buffered records may contain earlier statements.
 #[derive(Clone, Default)]
-pub(super) struct Latest {
+pub(super) struct CurrentStatement {
     pub statement: String,
-    /// The hash of its placeholders.
+    /// A hash of the placeholders of the statement.
     pub placeholders: [u8; 8],
     /// The indexes of the parameters that are `${record_id}`.
     pub id_places: Vec<usize>,
@@ -53,23 +54,23 @@ pub(super) struct Latest {
 pub(super) struct SqlSink<T> {
     target: Arc<T>,
     lanes: usize,
-    /// `None` in the sink of the resource itself.
-    latest: Option<Latest>,
+    /// The current statement of the action. `None` in the sink of the resource itself, which belongs to no action.
+    latest: Option<CurrentStatement>,
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
     probe: Arc<RowProbe>,
-    /// The probes of the resource's actions, by their statements. An action keeps its own when its rule is edited.
+    /// The probes of the resource's actions, by statement, so that an action keeps its probe when its rule is edited.
     probes: Mutex<HashMap<String, Weak<RowProbe>>>,
 }
 
-impl<T: Target> SqlSink<T> {
+impl<T: SqlDatabase> SqlSink<T> {
     pub fn new(target: Arc<T>, lanes: usize) -> SqlSink<T> {
         let (last_conflict, probe, probes) = Default::default();
         SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), probe, probes }
     }
 
-    /// Returns the sink of one action. It shares the connections.
-    pub fn for_action(&self, latest: Latest) -> SqlSink<T> {
+    /// Returns a sink for one action, which shares the connections of the resource.
+    pub fn for_action(&self, latest: CurrentStatement) -> SqlSink<T> {
         let mut probes = self.probes.lock();
         probes.retain(|_, probe| probe.strong_count() > 0);
         let probe = probes.get(&latest.statement).and_then(Weak::upgrade).unwrap_or_default();
@@ -77,8 +78,8 @@ impl<T: Target> SqlSink<T> {
         SqlSink { latest: Some(latest), probe, ..SqlSink::new(self.target.clone(), self.lanes) }
     }
 
-    /// Returns outcomes for the first records.
-    async fn send_some(&self, batch: &[Record]) -> Vec<Outcome> {
+    /// Writes the leading records of a batch that have the same statement, and returns their outcomes.
+    async fn send_first_records(&self, batch: &[Record]) -> Vec<Outcome> {
         let Some(mut rows) = leading_rows(T::FORMAT, batch.iter().map(|record| &*record.data)) else {
             return vec![Outcome::Rejected(FOREIGN.into())];
         };
@@ -86,7 +87,7 @@ impl<T: Target> SqlSink<T> {
         let _turn = OptionFuture::from(is_serial.then(|| self.serial.acquire())).await;
         let mut written = self.target.write(&rows).await;
         if let Err(error) = &written
-            && let Some(correction) = self.correction(error, &batch[0], &rows)
+            && let Some(correction) = self.corrected_statement(error, &batch[0], &rows)
         {
             rows.statement = correction;
             written = self.target.write(&rows).await;
@@ -94,7 +95,7 @@ impl<T: Target> SqlSink<T> {
         match written {
             Ok(count) => {
                 if let Some((last, latest)) = batch[..count].last().zip(self.latest.as_ref()) {
-                    self.probe.keep(&*self.target, latest, &last.data).await;
+                    self.probe.remember_row(&*self.target, latest, &last.data).await;
                 }
                 vec![Outcome::Delivered; count]
             }
@@ -102,12 +103,18 @@ impl<T: Target> SqlSink<T> {
         }
     }
 
-    /// The latest statement, if that of some rows has failed and their values fit both.
-    fn correction(&self, error: &WriteError, first: &Record, rows: &Rows<'_>) -> Option<Statement<'_>> {
+    /// Returns the action's current statement for a retry, if the rows failed with an older statement with the same
+    /// placeholders.
+    fn corrected_statement(
+        &self,
+        error: &WriteError,
+        first: &Record,
+        rows: &Rows<'_>,
+    ) -> Option<Statement<'_>> {
         let latest = self.latest.as_ref().filter(|latest| latest.statement != rows.statement.0)?;
         let is_final =
             error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
-        (is_final && Reader::new(T::FORMAT, &first.data)?.nth(1)? == latest.placeholders)
+        (is_final && PartReader::new(T::FORMAT, &first.data)?.nth(1)? == latest.placeholders)
             .then_some(Statement(&latest.statement))
     }
 
@@ -125,16 +132,21 @@ impl<T: Target> SqlSink<T> {
             }
             ErrorClass::Conflict => {
                 *self.last_conflict.lock() = Some(Instant::now());
-                // A failure halves the batch, which then holds fewer locks for less time. No single record is to blame.
+                // `Blocked` halves the batch, so that it holds fewer locks for less time. No single record is to blame for a
+                // deadlock.
                 if rows.count() > 1 { Outcome::Blocked(cause) } else { Outcome::Retry(cause) }
             }
             ErrorClass::Server => Outcome::Retry(cause),
             ErrorClass::Timeout if T::blames_row_for(&error.why) => Outcome::Failed(cause),
             ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
-            // A table without a policy takes no row, which only a probe with a witness would show.
+            // A table without a row-level security policy refuses all rows. Only a probe with a delivered row would reveal
+            // that.
             ErrorClass::Raised
                 if error.why.contains("row-level security")
-                    && self.latest.as_ref().is_none_or(|latest| self.probe.row::<T>(latest).is_none()) =>
+                    && self
+                        .latest
+                        .as_ref()
+                        .is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
             {
                 Outcome::Blocked(cause)
             }
@@ -142,7 +154,8 @@ impl<T: Target> SqlSink<T> {
         }
     }
 
-    /// True if the action has another statement now, which the server accepts. Records with a typo would block it for ever.
+    /// True if the action now has a different statement that the server accepts. Records with the old typo would block
+    /// forever.
     async fn is_corrected(&self, failed: Statement<'_>) -> bool {
         match self.latest.as_ref().map(|latest| Statement(&latest.statement)) {
             Some(latest) if latest != failed => self.target.write(&Rows::new(latest)).await.is_ok(),
@@ -151,10 +164,10 @@ impl<T: Target> SqlSink<T> {
     }
 }
 
-impl<T: Target> Sink for SqlSink<T> {
+impl<T: SqlDatabase> Sink for SqlSink<T> {
     fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
-            let mut outcomes = self.send_some(batch).await;
+            let mut outcomes = self.send_first_records(batch).await;
             outcomes.resize(batch.len(), Outcome::Skipped);
             outcomes
         })
@@ -164,19 +177,19 @@ impl<T: Target> Sink for SqlSink<T> {
         Box::pin(self.target.check())
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async {
             self.target.check().await?;
-            let Some(latest) = &self.latest else { return Ok(Probed::Answers) };
+            let Some(latest) = &self.latest else { return Ok(ProbeResult::Answers) };
             self.probe.run(&*self.target, latest).await.map_err(|error| error.why)
         })
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { lanes: self.lanes, batch_max: usize::MAX, order: Order::ByLane }
+        SinkLimits { lanes: self.lanes, batch_max: usize::MAX, order: KeyOrdering::ByLane }
     }
 
-    /// The target is the statement, and the payload is a JSON array of its parameters.
+    /// Describes a record with its statement as `target`, and a JSON array of its parameters as `payload`.
     fn describe(&self, data: &[u8]) -> Value {
         let Some(rows) = leading_rows(T::FORMAT, [data].into_iter()) else {
             return json!({"target": "", "payload": ""});
@@ -185,14 +198,14 @@ impl<T: Target> Sink for SqlSink<T> {
             (ParameterKind::Text, text) => Value::from(text).to_string(),
             (_, json) => json.into_owned(),
         };
-        let values: Vec<_> = rows.each().flatten().map(show).collect();
-        json!({"target": rows.statement.text(1, |number| format!("${number}")), "payload": format!("[{}]", values.join(","))})
+        let values: Vec<_> = rows.iter_rows().flatten().map(show).collect();
+        json!({"target": rows.statement.to_sql(1, |number| format!("${number}")), "payload": format!("[{}]", values.join(","))})
     }
 }
 
-/// Reads records for as long as they have the statement of the first. `None`: the first is not of this format.
+/// Parses the leading records that share the statement of the first record. `None` if the first record has another format.
 pub(super) fn leading_rows<'a>(format: Format, records: impl Iterator<Item = &'a [u8]>) -> Option<Rows<'a>> {
-    let mut records = records.map_while(|data| Reader::new(format, data)).peekable();
+    let mut records = records.map_while(|data| PartReader::new(format, data)).peekable();
     let mut first = records.peek()?.clone();
     let (statement, placeholders) = (first.next_text()?, first.next()?);
     let mut rows = Rows::new(Statement(statement));

@@ -10,10 +10,10 @@ use serde_json::json;
 use super::action::compile;
 use super::clickhouse;
 use super::lexer::Dialect::{self, ClickHouse, Mysql, Postgresql};
-use super::sink::{Latest, SqlSink, Target, leading_rows};
+use super::sink::{CurrentStatement, SqlDatabase, SqlSink, leading_rows};
 use super::syntax::parse;
-use crate::component::Origin;
-use crate::delivery::{Outcome, Probed, Record, Sink};
+use crate::component::ResultOrigin;
+use crate::delivery::{Outcome, ProbeResult, Record, Sink};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::sinks::data::{FOREIGN, Format};
@@ -22,13 +22,13 @@ use crate::sinks::mock_server::{MockServer, params};
 /// A database that lacks the table `typo`.
 struct Fake;
 
-impl Target for Fake {
+impl SqlDatabase for Fake {
     const FORMAT: Format = Format::Pgsql;
     const DIALECT: Dialect = Postgresql;
 
     async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
         if rows.statement.0.contains("typo") {
-            Err(ErrorClass::Statement.because("no table".into()))
+            Err(ErrorClass::Statement.into_error("no table".into()))
         } else {
             Ok(rows.count())
         }
@@ -39,14 +39,14 @@ impl Target for Fake {
     }
 }
 
-fn record<T: Target>(sql: &str, payload: &str) -> Vec<u8> {
+fn record<T: SqlDatabase>(sql: &str, payload: &str) -> Vec<u8> {
     let params: Params = serde_json::from_value(json!({"sql": sql})).unwrap();
     let encoder = compile::<T>(&params, &params, &Environment::new("n", &std::env::temp_dir())).unwrap();
     let mut data = Vec::new();
     encoder
         .encode(
             &Value::object([("p", Value::Text(payload.as_bytes().into()))]),
-            &Origin::default(),
+            &ResultOrigin::default(),
             &mut data,
         )
         .unwrap();
@@ -55,7 +55,7 @@ fn record<T: Target>(sql: &str, payload: &str) -> Vec<u8> {
 
 fn send(latest: &str, batch: &[&[u8]]) -> Vec<Outcome> {
     let batch: Vec<_> = batch.iter().map(|data| Record::new(0, Epoch(0), data)).collect();
-    let latest = Latest { statement: latest.into(), ..Latest::default() };
+    let latest = CurrentStatement { statement: latest.into(), ..CurrentStatement::default() };
     SqlSink::new(Arc::new(Fake), 1).for_action(latest).send(0, &batch).now_or_never().unwrap()
 }
 
@@ -162,7 +162,7 @@ fn values_for_clickhouse_are_escaped_for_their_format() {
     let body = |sql| {
         let data = record::<clickhouse::ClickHouse>(sql, r#"{"t": "'\"\\", "n": -1, "list": ["'", null]}"#);
         let rows = leading_rows(Format::ClickHouse, [&data[..]].into_iter()).unwrap();
-        String::from_utf8(clickhouse::body(&rows).unwrap()).unwrap()
+        String::from_utf8(clickhouse::insert_body(&rows).unwrap()).unwrap()
     };
     assert_eq!(
         body("insert into t values (${p.t}, 1-${p.n}, ${p.list})"),
@@ -179,7 +179,11 @@ fn values_for_clickhouse_are_escaped_for_their_format() {
 fn only_a_repeated_batch_has_the_same_token_for_clickhouse() {
     let sent = |data: &[u8]| {
         let rows = leading_rows(Format::ClickHouse, [data].into_iter()).unwrap();
-        String::from_utf8(clickhouse::with_token(&rows, &clickhouse::body(&rows).unwrap())).unwrap()
+        String::from_utf8(clickhouse::with_deduplication_token(
+            &rows,
+            &clickhouse::insert_body(&rows).unwrap(),
+        ))
+        .unwrap()
     };
     for (sql, start, end) in [
         (
@@ -215,7 +219,7 @@ fn errors_of_clickhouse_are_known_by_their_codes() {
         (500, "Code: 252. Too many partitions", ErrorClass::Timeout),
         (400, "<html>", ErrorClass::Unknown),
     ] {
-        assert_eq!(clickhouse::class_of(&Reply { status, body: body.into() }), class, "{body}");
+        assert_eq!(clickhouse::classify_error(&Reply { status, body: body.into() }), class, "{body}");
     }
 }
 
@@ -239,5 +243,5 @@ async fn an_answer_of_clickhouse_decides_whether_its_rows_may_be_bad() {
     }
     assert!(sink.probe().await.is_err());
     *server.answer.lock() = (200, "1".into());
-    assert_eq!(sink.probe().await, Ok(Probed::Answers));
+    assert_eq!(sink.probe().await, Ok(ProbeResult::Answers));
 }

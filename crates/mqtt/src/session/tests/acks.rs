@@ -46,7 +46,7 @@ fn every_reason_is_sent_as_one_that_the_packet_may_carry() {
         let (sent_reason, _) = reason_and_properties(&sent[0]);
         assert_eq!(Reason::read(sent_reason.code(), on::DISCONNECT), Ok(sent_reason), "a server may send it");
         let mut client = TestClient::new(V5, &[], &Zone::default());
-        refuse(V5, *reason, &mut client.out);
+        refuse_connect(V5, *reason, &mut client.out);
         reason_and_properties(&packets(&mut client)[0]);
     }
 }
@@ -63,10 +63,10 @@ fn responses_have_no_reason_strings_and_no_user_properties() {
     for property in properties {
         let connect = connect(V5, &[property]);
         let mut client = TestClient::new(V5, &[property], &Zone::default());
-        client.session.connack(
+        client.session.send_connack(
             &connect,
             &Zone::default(),
-            Welcome { assigned_id: Some("chosen"), expiry: 9, ..Welcome::default() },
+            ConnackParams { assigned_id: Some("chosen"), expiry: 9, ..ConnackParams::default() },
             &mut client.out,
         );
         let sent = packets(&mut client);
@@ -104,8 +104,8 @@ fn responses_have_no_reason_strings_and_no_user_properties() {
             let ack = Packet::Ack(Ack::new(kind, id, Reason::Success));
             client.session.receive(ack, Now(0), &mut client.out);
         }
-        client.session.suback(1, &[0, 0x80, 0x97], &mut client.out);
-        client.session.unsuback(1, &[0, 0x11], &mut client.out);
+        client.session.send_suback(1, &[0, 0x80, 0x97], &mut client.out);
+        client.session.send_unsuback(1, &[0, 0x11], &mut client.out);
         client.session.close(Reason::ProtocolError, &mut client.out);
         let sent = packets(&mut client);
         assert_eq!(sent.iter().map(|p| p[0]).collect::<Vec<_>>(), [0x70, 0x70, 0x62, 0x62, 0x90, 0xB0, 0xE0]);
@@ -113,7 +113,7 @@ fn responses_have_no_reason_strings_and_no_user_properties() {
             assert!(reason_and_properties(bytes).1.is_empty(), "{bytes:x?}");
         }
         let mut client = TestClient::new(V5, &[property], &Zone::default());
-        refuse(V5, Reason::ServerBusy, &mut client.out);
+        refuse_connect(V5, Reason::ServerBusy, &mut client.out);
         assert!(reason_and_properties(&packets(&mut client)[0]).1.is_empty());
     }
 }
@@ -195,7 +195,7 @@ fn topic_names_and_filters_have_at_most_65_535_bytes() {
         assert_eq!(client.publish(1, 1, longest).last().map(String::as_str), Some("Puback 1"));
         let filters = [SubscribeFilter { filter: longest, options: Default::default() }];
         let mut bytes = Vec::new();
-        Subscribe::encode_for(version, 9, Properties::NONE, &filters, &mut bytes);
+        Subscribe::encode_with_filters(version, 9, Properties::NONE, &filters, &mut bytes);
         let whole = frame(&bytes, usize::MAX).unwrap().unwrap();
         assert_eq!(client.send(Packet::decode(version, &whole).unwrap()), ["SUBACK 9 [0]"]);
         assert_eq!(client.deliver(&message(0, longest), 0).0, DeliveryOutcome::Sent);

@@ -6,12 +6,17 @@ use super::*;
 #[test]
 fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
     let connack = |connect: &Connect<'_>, zone: &Zone, present: bool, assigned: Option<&str>, expiry: u32| {
-        let mut session = Session::open(connect, zone, Inflight::default(), Now(0));
+        let mut session = Session::open(connect, zone, InflightState::default(), Now(0));
         let mut out = OutputBuffer::default();
-        session.connack(
+        session.send_connack(
             connect,
             zone,
-            Welcome { session_present: present, assigned_id: assigned, expiry, ..Welcome::default() },
+            ConnackParams {
+                session_present: present,
+                assigned_id: assigned,
+                expiry,
+                ..ConnackParams::default()
+            },
             &mut out,
         );
         describe(connect.version, &out.take_bytes()).concat()
@@ -85,14 +90,14 @@ fn respond(mut bytes: &[u8]) -> String {
     let mut out = OutputBuffer::default();
     let mut session: Option<Session> = None;
     let mut version = V311;
-    while out.closing().is_none() {
+    while out.close_cause().is_none() {
         let whole = match frame(bytes, packet_bytes_max(&zone)) {
             Ok(Some(whole)) => whole,
             Ok(None) => break,
             Err(error) => {
                 match &mut session {
                     Some(session) => session.close(error.0, &mut out),
-                    None => out.close(Close::ByServer(error.0)),
+                    None => out.close(CloseCause::ByServer(error.0)),
                 }
                 break;
             }
@@ -102,34 +107,34 @@ fn respond(mut bytes: &[u8]) -> String {
             match Packet::decode(version, &whole) {
                 Ok(packet) => match session.receive(packet, Now(0), &mut out) {
                     Some(Request::Publish(p)) => session.acknowledge(p.ticket, Reason::Success, &mut out),
-                    Some(Request::Subscribe(s)) => session.suback(s.packet_id, &[0], &mut out),
-                    Some(Request::Unsubscribe(u)) => session.unsuback(u.packet_id, &[0], &mut out),
+                    Some(Request::Subscribe(s)) => session.send_suback(s.packet_id, &[0], &mut out),
+                    Some(Request::Unsubscribe(u)) => session.send_unsuback(u.packet_id, &[0], &mut out),
                     _ => {}
                 },
                 Err(reason) => session.close(reason, &mut out),
             }
         } else if whole.kind != packet::kind::CONNECT {
-            out.close(Close::ByServer(Reason::ProtocolError));
+            out.close(CloseCause::ByServer(Reason::ProtocolError));
         } else {
             match Connect::decode(whole.body) {
                 Ok(connect) => match check_connect(&connect, &zone, false) {
                     Ok(()) => {
                         version = connect.version;
-                        session = Some(Session::open(&connect, &zone, Inflight::default(), Now(0)));
+                        session = Some(Session::open(&connect, &zone, InflightState::default(), Now(0)));
                     }
-                    Err(reason) => refuse(&connect, reason, &mut out),
+                    Err(reason) => refuse_connect(&connect, reason, &mut out),
                 },
                 Err(error) => {
                     version = error.version.unwrap_or(V311);
                     match error.version {
-                        Some(version) => refuse(version, error.reason, &mut out),
-                        None => out.close(Close::ByServer(error.reason)),
+                        Some(version) => refuse_connect(version, error.reason, &mut out),
+                        None => out.close(CloseCause::ByServer(error.reason)),
                     }
                 }
             }
         }
     }
-    let is_closed = out.closing().is_some();
+    let is_closed = out.close_cause().is_some();
     let answer = out.take_bytes();
     let whole = frame(&answer, 1000).unwrap();
     match whole.map(|w| (w.kind, w.body)) {

@@ -11,17 +11,17 @@ fn messages_to_a_client_are_numbered_from_one_and_kept_until_they_are_acknowledg
         let mut client = TestClient::new(version, &[], &Zone::default());
         let sent = |line: &str| (DeliveryOutcome::Sent, vec![line.to_owned()]);
         assert_eq!(client.deliver(&message(2, "a"), 0), sent("PUBLISH \"a\" q0"));
-        assert_eq!(client.session.inflight(), 0);
+        assert_eq!(client.session.inflight_count(), 0);
         assert_eq!(client.deliver(&message(2, "a"), 1), sent("PUBLISH \"a\" q1 1"));
         assert_eq!(client.deliver(&message(2, "b"), 2), sent("PUBLISH \"b\" q2 2"));
         assert_eq!(client.deliver(&message(2, "c"), 1), sent("PUBLISH \"c\" q1 3"));
-        assert_eq!(client.session.inflight(), 3);
+        assert_eq!(client.session.inflight_count(), 3);
         assert_eq!(client.ack(AckKind::Pubrec, 2), ["Pubrel 2"]);
         assert_eq!(client.ack(AckKind::Pubrec, 2), ["Pubrel 2"], "a repeated PUBREC gets a response");
         assert_eq!(client.ack(AckKind::Puback, 1), ["acked"]);
         assert_eq!(client.ack(AckKind::Pubcomp, 2), ["acked"]);
         assert_eq!(client.ack(AckKind::Puback, 3), ["acked"]);
-        assert_eq!(client.session.inflight(), 0);
+        assert_eq!(client.session.inflight_count(), 0);
         assert_eq!(client.deliver(&message(1, "d"), 1), sent("PUBLISH \"d\" q1 4"));
     }
 }
@@ -35,12 +35,12 @@ fn unknown_acknowledgements_have_no_effect_and_wrong_ones_close_the_connection()
     assert_eq!(client.ack(AckKind::Puback, 9), NOTHING);
     assert_eq!(client.ack(AckKind::Pubcomp, 9), NOTHING);
     assert_eq!(client.ack(AckKind::Pubrec, 9), ["Pubrel 9 packet_identifier_not_found"]);
-    assert_eq!((client.session.inflight(), client.unknown_acks), (2, 3));
+    assert_eq!((client.session.inflight_count(), client.unknown_acks), (2, 3));
     let refused = |id| Packet::Ack(Ack::new(AckKind::Pubrec, id, Reason::QuotaExceeded));
     assert_eq!(client.send(refused(9)), NOTHING);
     assert_eq!(client.send(refused(2)), ["acked"], "an error completes the exchange");
     assert_eq!(client.send(Packet::Ack(Ack::new(AckKind::Puback, 1, Reason::Unspecified))), ["acked"]);
-    assert_eq!(client.session.inflight(), 0);
+    assert_eq!(client.session.inflight_count(), 0);
     // A QoS 2 message expects a PUBREC first, then a PUBCOMP. A QoS 1 message expects a PUBACK.
     use AckKind::{Puback, Pubcomp, Pubrec};
     for (qos, kind) in [(2, Puback), (2, Pubcomp), (1, Pubcomp), (1, Pubrec)] {
@@ -71,7 +71,7 @@ fn the_client_and_the_zone_limit_the_window() {
         for _ in 0..window {
             assert_eq!(client.deliver(&message(1, "a"), 1).0, DeliveryOutcome::Sent);
         }
-        assert!(!client.session.has_capacity());
+        assert!(!client.session.has_inflight_capacity());
         assert_eq!(client.deliver(&message(1, "a"), 1), (DeliveryOutcome::WindowFull, vec![]));
         assert_eq!(client.deliver(&message(1, "a"), 0).0, DeliveryOutcome::Sent, "QoS 0 needs no room");
         assert_eq!(client.send(Packet::Pingreq).len(), 1);
@@ -86,9 +86,9 @@ fn qos_2_messages_stay_in_the_window_until_their_pubcomp() {
     let mut client = TestClient::new(V5, &[Property::ReceiveMax(1)], &Zone::default());
     client.deliver(&message(2, "a"), 2);
     client.ack(AckKind::Pubrec, 1);
-    assert!(!client.session.has_capacity());
+    assert!(!client.session.has_inflight_capacity());
     assert_eq!(client.ack(AckKind::Pubcomp, 1), ["acked"]);
-    assert!(client.session.has_capacity());
+    assert!(client.session.has_inflight_capacity());
 }
 
 /// [MQTT-2.2.1-4], [MQTT-2.3.1-4] (3.1.1)
@@ -110,7 +110,7 @@ fn packet_identifiers_wrap_around_and_skip_those_in_use() {
 
 #[test]
 fn acknowledgements_may_arrive_in_any_order_even_after_packet_identifiers_have_wrapped_around() {
-    let inflight = Inflight { last_id: 65_530, ..Inflight::default() };
+    let inflight = InflightState { last_id: 65_530, ..InflightState::default() };
     let mut client = TestClient::resumed(V5, &[], &Zone { max_inflight: None, ..Zone::default() }, inflight);
     let ids: Vec<u16> = (0..20).map(|n| if n < 5 { 65_531 + n } else { n - 4 }).collect();
     for id in &ids {
@@ -120,7 +120,7 @@ fn acknowledgements_may_arrive_in_any_order_even_after_packet_identifiers_have_w
         assert_eq!(client.ack(AckKind::Puback, ids[position]), ["acked"], "{position}");
         assert_eq!(client.ack(AckKind::Puback, ids[position]), NOTHING);
     }
-    assert_eq!(client.session.inflight(), 0);
+    assert_eq!(client.session.inflight_count(), 0);
 }
 
 /// [MQTT-3.1.2-24] [MQTT-3.1.2-25]
@@ -136,10 +136,10 @@ fn packets_larger_than_the_client_accepts_are_not_sent() {
     assert_eq!(client.deliver(&message(1, &long), 1), (DeliveryOutcome::TooLarge, vec![]));
     let mut client = TestClient::new(V5, &[Property::MaxPacketSize(8)], &Zone::default());
     assert_eq!(client.deliver(&message(1, "a"), 1), (DeliveryOutcome::TooLarge, vec![]));
-    assert_eq!((client.session.inflight(), client.session.has_capacity()), (0, true));
+    assert_eq!((client.session.inflight_count(), client.session.has_inflight_capacity()), (0, true));
     // A SUBACK must not be omitted, so the connection is closed if the SUBACK is too large. The DISCONNECT is small
     // enough.
-    client.session.suback(1, &[0; 10], &mut client.out);
+    client.session.send_suback(1, &[0; 10], &mut client.out);
     assert_eq!(client.output(), ["closed packet_too_large"]);
     let mut client = TestClient::new(V5, &[Property::MaxPacketSize(2)], &Zone::default());
     client.session.close(Reason::ServerShuttingDown, &mut client.out);
@@ -147,8 +147,8 @@ fn packets_larger_than_the_client_accepts_are_not_sent() {
     // A CONNACK that refuses the connection has five bytes.
     for (max, connack) in [(5, 5), (4, 0)] {
         let mut out = OutputBuffer::default();
-        refuse(&connect(V5, &[Property::MaxPacketSize(max)]), Reason::ServerBusy, &mut out);
-        assert_eq!((out.len(), out.closing()), (connack, Some(Close::ByServer(Reason::ServerBusy))));
+        refuse_connect(&connect(V5, &[Property::MaxPacketSize(max)]), Reason::ServerBusy, &mut out);
+        assert_eq!((out.len(), out.close_cause()), (connack, Some(CloseCause::ByServer(Reason::ServerBusy))));
     }
 }
 
@@ -211,7 +211,7 @@ fn deliveries_from_one_cache_keep_their_own_tags() {
         let mut client = TestClient::new(V5, &[], &Zone::default());
         let options = DeliveryOptions { qos: QoS::AtLeastOnce, retain: false, subscription_ids: &[], tag };
         client.session.deliver(&message(1, "a"), &mut cache, &options, Epoch(1000), &mut client.out);
-        client.session.suspend().messages_qos1().map(|(tag, _)| tag).collect::<Vec<u32>>()
+        client.session.into_inflight_state().messages_qos1().map(|(tag, _)| tag).collect::<Vec<u32>>()
     });
     assert_eq!(kept, [[0], [7], [8]]);
 }
@@ -296,9 +296,13 @@ fn topic_aliases_are_used_only_if_the_client_allows_them() {
     }
     // Aliases of an earlier connection are not valid on this one.
     client.deliver(&message(1, "long/topic"), 1);
-    let mut client =
-        TestClient::resumed(V5, &[Property::TopicAliasMax(1)], &Zone::default(), client.session.suspend());
-    client.session.resend(Epoch(1000), &mut client.out);
+    let mut client = TestClient::resumed(
+        V5,
+        &[Property::TopicAliasMax(1)],
+        &Zone::default(),
+        client.session.into_inflight_state(),
+    );
+    client.session.resend_inflight(Epoch(1000), &mut client.out);
     assert_eq!(client.output(), ["PUBLISH \"long/topic\" q1 1 dup"]);
 }
 
@@ -316,9 +320,9 @@ fn only_the_mountpoint_of_the_connection_is_removed_from_topics() {
         lines.iter().filter_map(|line| line.split('"').nth(1)).map(str::to_owned).collect()
     };
     assert_eq!(topics(lines(&mut client)), ["t", "two/t", "one/", "one/t"]);
-    let mut client = TestClient::resumed(V5, &[], &Zone::default(), client.session.suspend());
+    let mut client = TestClient::resumed(V5, &[], &Zone::default(), client.session.into_inflight_state());
     client.session.set_mountpoint("two/");
-    client.session.resend(Epoch(1000), &mut client.out);
+    client.session.resend_inflight(Epoch(1000), &mut client.out);
     assert_eq!(topics(client.output()), ["one/t", "t", "one/", "one/one/t"]);
 }
 
@@ -340,13 +344,13 @@ fn unacknowledged_messages_are_sent_again_after_a_reconnect() {
         client.publish(2, 70, "up");
         // Encode the state as if the session moved to another node.
         let mut bytes = Vec::new();
-        client.session.suspend().encode(&mut bytes);
-        let inflight = Inflight::decode(&bytes).unwrap();
+        client.session.into_inflight_state().encode(&mut bytes);
+        let inflight = InflightState::decode(&bytes).unwrap();
         let (waiting, waiting_qos1) = (inflight.messages().count(), inflight.messages_qos1().count());
         assert_eq!((inflight.len(), waiting, waiting_qos1), (4, 3, 1));
 
         let mut client = TestClient::resumed(version, &[], &Zone::default(), inflight);
-        client.session.resend(Epoch(5000), &mut client.out);
+        client.session.resend_inflight(Epoch(5000), &mut client.out);
         let (id, expiry) =
             if version.is_v5() { (" SubscriptionId(4)", " MessageExpiry(0)") } else { ("", "") };
         let expected = [
@@ -360,7 +364,7 @@ fn unacknowledged_messages_are_sent_again_after_a_reconnect() {
         assert_eq!(client.deliver(&message(1, "f"), 1).1, ["PUBLISH \"f\" q1 6"]);
         assert_eq!(client.ack(AckKind::Pubcomp, 3), ["acked"]);
         assert_eq!(client.ack(AckKind::Pubrec, 2), ["Pubrel 2"]);
-        assert_eq!(client.session.inflight(), 4);
+        assert_eq!(client.session.inflight_count(), 4);
     }
 }
 
@@ -371,9 +375,9 @@ fn retransmission_does_not_exceed_a_smaller_window() {
     for topic in ["a", "b", "c", "d", "e"] {
         client.deliver(&message(1, topic), 1);
     }
-    let inflight = client.session.suspend();
+    let inflight = client.session.into_inflight_state();
     let mut client = TestClient::resumed(V5, &[Property::ReceiveMax(2)], &Zone::default(), inflight);
-    client.session.resend(Epoch(1000), &mut client.out);
+    client.session.resend_inflight(Epoch(1000), &mut client.out);
     assert_eq!(client.output(), ["PUBLISH \"a\" q1 1 dup", "PUBLISH \"b\" q1 2 dup"]);
     assert_eq!(client.deliver(&message(1, "f"), 1).0, DeliveryOutcome::WindowFull, "the window is full");
     assert_eq!(client.ack(AckKind::Puback, 2), ["acked", "PUBLISH \"c\" q1 3 dup"]);
@@ -392,9 +396,9 @@ fn pubrels_are_sent_again_without_waiting_for_room_in_the_window() {
     }
     client.ack(AckKind::Pubrec, 2);
     client.ack(AckKind::Pubrec, 4);
-    let inflight = client.session.suspend();
+    let inflight = client.session.into_inflight_state();
     let mut client = TestClient::resumed(V5, &[Property::ReceiveMax(1)], &Zone::default(), inflight);
-    client.session.resend(Epoch(1000), &mut client.out);
+    client.session.resend_inflight(Epoch(1000), &mut client.out);
     assert_eq!(client.output(), ["PUBLISH \"a\" q2 1 dup", "Pubrel 2", "Pubrel 4"]);
     for (kind, id, expected) in [
         (AckKind::Pubcomp, 4, &["acked"][..]),
@@ -411,10 +415,13 @@ fn messages_that_are_now_too_large_are_not_sent_again() {
     let mut client = TestClient::new(V5, &[], &Zone::default());
     client.deliver(&message(1, "a/very/long/topic"), 1);
     client.deliver(&message(1, "b"), 1);
-    let inflight = client.session.suspend();
+    let inflight = client.session.into_inflight_state();
     let mut client = TestClient::resumed(V5, &[Property::MaxPacketSize(12)], &Zone::default(), inflight);
-    client.session.resend(Epoch(1000), &mut client.out);
-    assert_eq!((client.output(), client.session.inflight()), (vec!["PUBLISH \"b\" q1 2 dup".to_owned()], 1));
+    client.session.resend_inflight(Epoch(1000), &mut client.out);
+    assert_eq!(
+        (client.output(), client.session.inflight_count()),
+        (vec!["PUBLISH \"b\" q1 2 dup".to_owned()], 1)
+    );
 }
 
 /// Sends random messages and acknowledgements on several connections of one session. The window is never exceeded,
@@ -430,12 +437,13 @@ fn random_exchanges_respect_the_window_and_packet_identifiers() {
     };
     for round in 0..200 {
         let version = BOTH[next(2) as usize];
-        let mut inflight = Inflight { last_id: [0, 65_530][next(2) as usize], ..Inflight::default() };
+        let mut inflight =
+            InflightState { last_id: [0, 65_530][next(2) as usize], ..InflightState::default() };
         for _ in 0..3 {
             let window = 1 + next(6) as u16;
             let zone = Zone { max_inflight: Some(window), max_awaiting_rel: Some(3), ..Zone::default() };
             let mut client = TestClient::resumed(version, &[], &zone, inflight);
-            client.session.resend(Epoch(1000), &mut client.out);
+            client.session.resend_inflight(Epoch(1000), &mut client.out);
             let mut open: Vec<u16> = Vec::new();
             let mut lines = client.output();
             for _ in 0..60 {
@@ -449,7 +457,7 @@ fn random_exchanges_respect_the_window_and_packet_identifiers() {
                 }
                 let sent = open.len();
                 assert!(sent <= usize::from(window), "round {round}: {sent} of {window}");
-                assert!(client.session.inflight() >= sent, "round {round}");
+                assert!(client.session.inflight_count() >= sent, "round {round}");
                 let is_any = open.is_empty() || next(8) == 0;
                 let id = if is_any { 1 + next(8) as u16 } else { open[next(sent as u64) as usize] };
                 lines = match next(6) {
@@ -464,8 +472,8 @@ fn random_exchanges_respect_the_window_and_packet_identifiers() {
                 }
             }
             let mut bytes = Vec::new();
-            client.session.suspend().encode(&mut bytes);
-            inflight = Inflight::decode(&bytes).unwrap();
+            client.session.into_inflight_state().encode(&mut bytes);
+            inflight = InflightState::decode(&bytes).unwrap();
         }
     }
 }
@@ -480,7 +488,7 @@ fn the_state_of_a_disconnected_session_has_no_spare_capacity() {
         for id in 1..=20 - unacknowledged {
             client.ack(AckKind::Puback, id);
         }
-        assert_eq!(client.session.suspend().entries.capacity(), usize::from(unacknowledged));
+        assert_eq!(client.session.into_inflight_state().entries.capacity(), usize::from(unacknowledged));
     }
 }
 
@@ -493,6 +501,6 @@ fn an_idle_session_frees_its_window() {
         client.deliver(&message(1, "a"), 1);
         client.ack(AckKind::Puback, id);
     }
-    client.session.expire(Now(1), &mut client.out);
-    assert_eq!(client.session.outgoing.capacity(), 0);
+    client.session.handle_timeouts(Now(1), &mut client.out);
+    assert_eq!(client.session.outgoing.allocated_capacity(), 0);
 }

@@ -8,7 +8,7 @@ use openssl::ssl::{Ssl, SslContext, SslMethod, SslOptions, SslStream};
 
 use crate::dtls::{Device, Event, Server};
 use crate::tls::listener::{ListenerTls, ServerTls};
-use crate::tls::openssl_io::Pipes;
+use crate::tls::openssl_io::MemoryTransport;
 use crate::udp::Path;
 
 pub const CCM8: &str = "PSK-AES128-CCM8";
@@ -47,14 +47,14 @@ impl Lab {
             resumption: true,
             ..ListenerTls::default()
         };
-        let ServerTls::Datagram(context) = tls.config(false).unwrap() else { panic!("no DTLS") };
+        let ServerTls::Datagram(context) = tls.build_config(false).unwrap() else { panic!("no DTLS") };
         Lab { server: Server::default(), context, now: 0 }
     }
 
     /// Delivers a datagram, and returns the answers.
     pub fn ask(&mut self, from: Path, datagram: &[u8]) -> Vec<u8> {
         self.server.receive(&from, datagram, self.now);
-        self.server.shake_hands(Some(&self.context), Duration::MAX, self.now);
+        self.server.advance_handshakes(Some(&self.context), Duration::MAX, self.now);
         self.sent_to(from)
     }
 
@@ -107,7 +107,7 @@ pub fn firmware(suite: &str, identity: &'static str) -> SslContext {
 }
 
 pub struct Client {
-    pub stream: SslStream<Pipes>,
+    pub stream: SslStream<MemoryTransport>,
     pub path: Path,
     /// The reason why the last read returned nothing.
     pub error: String,
@@ -118,8 +118,11 @@ impl Client {
         let mut ssl = Ssl::new(firmware).unwrap();
         ssl.set_connect_state();
         ssl.set_mtu(256).unwrap();
-        let mut client =
-            Client { stream: SslStream::new(ssl, Pipes::default()).unwrap(), path, error: String::new() };
+        let mut client = Client {
+            stream: SslStream::new(ssl, MemoryTransport::default()).unwrap(),
+            path,
+            error: String::new(),
+        };
         client.read(&[]);
         client
     }

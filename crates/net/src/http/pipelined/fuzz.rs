@@ -7,7 +7,7 @@ use crate::harness::{Random, fuzz};
 use crate::readers::{Cuts, read_both_ways};
 
 /// Returns a valid response, and its answer.
-fn response(random: &mut Random) -> (String, Answer) {
+fn response(random: &mut Random) -> (String, ResponseHead) {
     let status = random.choose(&[200, 204, 304, 404, 503]);
     let body = random.choose(&["", "x", "0\r\n\r\n", "HTTP/1.1 500 X\r\n\r\n"]);
     let (version, connection, is_last) = random.choose(&[
@@ -32,19 +32,19 @@ fn response(random: &mut Random) -> (String, Answer) {
     let interim = random.choose(&["", "", "HTTP/1.1 100 Continue\r\n\r\n"]);
     (
         format!("{interim}HTTP/1.{version} {status} X\r\n{connection}{rest}"),
-        Answer { status, is_last, retry_after: None },
+        ResponseHead { status, is_last, retry_after: None },
     )
 }
 
 /// Returns the answers to so many requests, and the end of the exchange.
-fn read(bytes: &[u8], cuts: Cuts, count: usize) -> (Vec<Answer>, Result<(), Break>) {
+fn read(bytes: &[u8], cuts: Cuts, count: usize) -> (Vec<ResponseHead>, Result<(), ExchangeError>) {
     // The connection only sets options of this socket.
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     read_both_ways(bytes, cuts, INPUT_BYTES + 4096, async |stream| {
         let (socket, input, mut answers) = (socket.try_clone().unwrap(), vec![0; INPUT_BYTES], Vec::new());
         let mut connection =
             Connection { stream, socket, round_trip: Duration::ZERO, input, filled: 0, idle_since: None };
-        let requests = Requests { bytes: b"GET", count, limit: Duration::from_secs(3600), on_wait: drop };
+        let requests = RequestBatch { bytes: b"GET", count, limit: Duration::from_secs(3600), on_wait: drop };
         let end = connection.exchange(requests, &mut answers).await;
         assert!(connection.idle_since.is_none() || (end.is_ok() && answers.iter().all(|it| !it.is_last)));
         (answers, end)

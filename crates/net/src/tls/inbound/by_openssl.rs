@@ -5,15 +5,15 @@ use std::io::{self, Cursor};
 use openssl::error::ErrorStack;
 use openssl::ssl::{Error, ErrorCode, Ssl, SslContextRef, SslStream, SslVersion};
 
-use super::{Engine, PlainText, invalid};
-use crate::tls::openssl_io::{Pipes, failure};
+use super::{PlainTextSink, TlsEngine, invalid_data_error};
+use crate::tls::openssl_io::{MemoryTransport, describe_failure};
 
-/// Maximum input without any plain text. OpenSSL would answer requests for renegotiation for ever.
+/// Maximum number of input bytes without any plain text. Otherwise OpenSSL would answer renegotiation requests forever.
 const IDLE_BYTES_MAX: usize = 128 << 10;
 
 pub(super) struct OpensslEngine {
-    stream: SslStream<Pipes>,
-    /// OpenSSL itself counts a key update or a failure as a handshake too.
+    stream: SslStream<MemoryTransport>,
+    /// True during the first handshake. OpenSSL's own flag is also set by a key update or a failure.
     is_handshaking: bool,
     /// Bytes received since the last plain text.
     idle_bytes: usize,
@@ -24,7 +24,7 @@ impl OpensslEngine {
         let mut ssl = Ssl::new(context)?;
         ssl.set_accept_state();
         Ok(OpensslEngine {
-            stream: SslStream::new(ssl, Pipes::default())?,
+            stream: SslStream::new(ssl, MemoryTransport::default())?,
             is_handshaking: true,
             idle_bytes: 0,
         })
@@ -32,16 +32,17 @@ impl OpensslEngine {
 
     /// Lends the buffers to the library for one call.
     fn with_pipes<T>(&mut self, input: &[u8], output: &mut Vec<u8>, call: impl FnOnce(&mut Self) -> T) -> T {
-        // The library would take an old entry in the errors of this thread for a failure of this connection.
+        // Clear this thread's error queue, or OpenSSL would report an old error as a failure of this connection.
         drop(ErrorStack::get());
-        *self.stream.get_mut() = Pipes { input: Cursor::new(input.to_vec()), output: std::mem::take(output) };
+        *self.stream.get_mut() =
+            MemoryTransport { input: Cursor::new(input.to_vec()), output: std::mem::take(output) };
         let outcome = call(self);
         *output = std::mem::take(self.stream.get_mut()).output;
         outcome
     }
 
     /// Reads until the library stops, and returns the reason.
-    fn read_all(&mut self, text: &mut PlainText<'_>) -> Error {
+    fn read_all(&mut self, text: &mut PlainTextSink<'_>) -> Error {
         if self.is_handshaking
             && let Err(error) = self.stream.do_handshake()
         {
@@ -59,27 +60,29 @@ impl OpensslEngine {
     }
 }
 
-impl Engine for OpensslEngine {
+impl TlsEngine for OpensslEngine {
     fn receive(
         &mut self,
         input: &mut [u8],
-        text: &mut PlainText<'_>,
+        text: &mut PlainTextSink<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool> {
         self.idle_bytes += input.len();
         let stop = self.with_pipes(input, output, |engine| engine.read_all(text));
         match stop.code() {
             ErrorCode::WANT_READ if self.idle_bytes > IDLE_BYTES_MAX => {
-                Err(invalid("too many records without data"))
+                Err(invalid_data_error("too many records without data"))
             }
             ErrorCode::WANT_READ => Ok(true),
             ErrorCode::ZERO_RETURN => Ok(false),
-            _ => Err(invalid(failure(self.stream.ssl(), &stop))),
+            _ => Err(invalid_data_error(describe_failure(self.stream.ssl(), &stop))),
         }
     }
 
     fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()> {
-        self.with_pipes(&[], output, |engine| engine.stream.ssl_write(text)).map(drop).map_err(invalid)
+        self.with_pipes(&[], output, |engine| engine.stream.ssl_write(text))
+            .map(drop)
+            .map_err(invalid_data_error)
     }
 
     fn close(&mut self, output: &mut Vec<u8>) {
@@ -90,7 +93,7 @@ impl Engine for OpensslEngine {
         self.is_handshaking
     }
 
-    fn is_below_1_2(&self) -> bool {
+    fn is_older_than_tls_1_2(&self) -> bool {
         matches!(self.stream.ssl().version2(), Some(SslVersion::TLS1 | SslVersion::TLS1_1))
     }
 

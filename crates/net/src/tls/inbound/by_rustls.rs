@@ -1,4 +1,4 @@
-//! A connection in rustls, by its interface without buffers.
+//! A TLS connection in rustls, through its unbuffered API.
 
 use std::io;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, WriteTraffic};
 use rustls::{CertificateError, ServerConfig};
 
-use super::{Engine, PlainText, invalid};
+use super::{PlainTextSink, TlsEngine, invalid_data_error};
 
 /// Maximum bytes of an incomplete handshake message with the headers of its records.
 const PARTIAL_BYTES_MAX: usize = 64 << 10;
-/// Enough for the header and the tag of a record, and for key updates before it.
+/// Extra output space for the header and the tag of a record, and for key updates before the record.
 const OVERHEAD_BYTES: usize = 256;
 
 pub(super) struct RustlsEngine {
     tls: UnbufferedServerConnection,
-    /// An incomplete record or handshake message. rustls keeps positions in it, so every call has to pass it.
+    /// An incomplete record or handshake message. rustls keeps offsets into this buffer, so every call must pass it.
     partial: Vec<u8>,
     has_failed: bool,
 }
@@ -27,26 +27,26 @@ impl RustlsEngine {
         Ok(RustlsEngine { tls, partial: Vec::new(), has_failed: false })
     }
 
-    /// Returns the number of bytes that the first record of `partial` lacks, if its header is there.
+    /// Returns the number of bytes missing from the first record in `partial`; `None` if its header is incomplete.
     fn missing_bytes(&self) -> Option<usize> {
         let [_, _, _, high, low, body @ ..] = &self.partial[..] else { return None };
         usize::from(u16::from_be_bytes([*high, *low])).checked_sub(body.len())
     }
 
-    /// Processes all whole records. Returns the number of bytes that are used up; `None` after close_notify.
+    /// Processes all complete records. Returns the number of bytes consumed; `None` after close_notify.
     fn process(
         &mut self,
         input: &mut [u8],
-        text: &mut PlainText<'_>,
+        text: &mut PlainTextSink<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<Option<usize>> {
         let (mut used, mut is_open) = (0, true);
         loop {
             let status = self.tls.process_tls_records(&mut input[used..]);
             used += status.discard;
-            match status.state.map_err(explained)? {
+            match status.state.map_err(to_readable_error)? {
                 ConnectionState::ReadTraffic(mut records) => {
-                    while let Some(record) = records.next_record().transpose().map_err(invalid)? {
+                    while let Some(record) = records.next_record().transpose().map_err(invalid_data_error)? {
                         used += record.discard;
                         text.append(record.payload);
                     }
@@ -59,12 +59,12 @@ impl RustlsEngine {
                 | ConnectionState::Closed => {
                     return Ok(is_open.then_some(used));
                 }
-                state => return Err(invalid(format!("unexpected state {state:?}"))),
+                state => return Err(invalid_data_error(format!("unexpected state {state:?}"))),
             }
         }
     }
 
-    /// Appends the records that rustls has queued, such as an alert. It returns them before it looks at any input.
+    /// Appends the records that rustls has queued, such as an alert. rustls returns them before it parses any input.
     fn flush(&mut self, output: &mut Vec<u8>) {
         while self.tls.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(data)) = self.tls.process_tls_records(&mut []).state
@@ -72,7 +72,7 @@ impl RustlsEngine {
         {}
     }
 
-    /// Appends the records that `encrypt` makes of so many bytes.
+    /// Reserves space for `bytes` of plain text in `output`, and lets `encrypt` write the records there.
     fn write(
         &mut self,
         bytes: usize,
@@ -95,14 +95,14 @@ impl RustlsEngine {
     }
 }
 
-impl Engine for RustlsEngine {
+impl TlsEngine for RustlsEngine {
     fn receive(
         &mut self,
         input: &mut [u8],
-        text: &mut PlainText<'_>,
+        text: &mut PlainTextSink<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool> {
-        // Only the rest of an incomplete record is copied to its start. The records behind it are decrypted where they are.
+        // Copy only the bytes that complete a partial record. The following records are decrypted in place.
         let input = match self.missing_bytes() {
             Some(missing) if missing < input.len() => {
                 let (rest, behind) = input.split_at_mut(missing);
@@ -124,10 +124,10 @@ impl Engine for RustlsEngine {
         let error = match self.process(input, text, output) {
             Ok(None) => return Ok(false),
             Ok(Some(used)) if input.len() - used > PARTIAL_BYTES_MAX => {
-                invalid("a handshake message is too long")
+                invalid_data_error("a handshake message is too long")
             }
             Ok(Some(used)) => {
-                // A record that arrives byte by byte must not be copied for each one.
+                // Reuse the buffer, so that a record that arrives byte by byte is not copied again for each byte.
                 self.partial = if is_continued && used == 0 { partial } else { input[used..].to_vec() };
                 return Ok(true);
             }
@@ -150,7 +150,7 @@ impl Engine for RustlsEngine {
         self.tls.is_handshaking()
     }
 
-    fn is_below_1_2(&self) -> bool {
+    fn is_older_than_tls_1_2(&self) -> bool {
         false
     }
 
@@ -168,12 +168,12 @@ fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, output: &mut Vec<u8
     data.encode(&mut output[start..]).map(drop).map_err(io::Error::other)
 }
 
-/// rustls would print the debug form of OpenSSL's reason.
-fn explained(error: rustls::Error) -> io::Error {
+/// Converts a rustls error to a readable `io::Error`. rustls would print OpenSSL's reason in its `Debug` form.
+fn to_readable_error(error: rustls::Error) -> io::Error {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
-            invalid(format!("invalid peer certificate: {why}"))
+            invalid_data_error(format!("invalid peer certificate: {why}"))
         }
-        error => invalid(error),
+        error => invalid_data_error(error),
     }
 }

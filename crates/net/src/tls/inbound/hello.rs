@@ -1,14 +1,14 @@
-//! A look at the first record of a client, for the requests that rustls would ignore instead of refusing them.
+//! Inspects a client's first TLS record for requests that rustls would silently ignore instead of refusing.
 
 use super::RECORD_BYTES;
-use crate::tls::fields::vector;
+use crate::tls::fields::take_length_prefixed;
 
 const HANDSHAKE: u8 = 22;
 /// The extension by which small devices ask for short records (RFC 6066 §4).
 const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Hello {
+pub(super) enum ClientHelloKind {
     Incomplete,
     /// A whole ClientHello, which rustls either serves properly or refuses.
     Ordinary,
@@ -16,37 +16,38 @@ pub(super) enum Hello {
     Special,
 }
 
-impl Hello {
-    pub fn of(received: &[u8]) -> Hello {
+impl ClientHelloKind {
+    pub fn classify(received: &[u8]) -> ClientHelloKind {
         let Some(([kind, _, _, high, low], rest)) = received.split_first_chunk() else {
-            return Hello::Incomplete;
+            return ClientHelloKind::Incomplete;
         };
         let length = usize::from(u16::from_be_bytes([*high, *low]));
         if *kind != HANDSHAKE || length > RECORD_BYTES {
-            return Hello::Special;
+            return ClientHelloKind::Special;
         }
         match rest.get(..length).map(wants_short_records) {
-            None => Hello::Incomplete,
-            Some(Some(false)) => Hello::Ordinary,
-            Some(Some(true) | None) => Hello::Special,
+            None => ClientHelloKind::Incomplete,
+            Some(Some(false)) => ClientHelloKind::Ordinary,
+            Some(Some(true) | None) => ClientHelloKind::Special,
         }
     }
 }
 
-/// Returns `None` if the record is no whole ClientHello with extensions (RFC 8446 §4.1.2).
+/// Returns whether a ClientHello has `max_fragment_length`; `None` if it is incomplete or has no extensions (RFC 8446
+/// §4.1.2).
 fn wants_short_records(record: &[u8]) -> Option<bool> {
-    let hello = vector(&mut record.get(1..)?, 3)?;
+    let hello = take_length_prefixed(&mut record.get(1..)?, 3)?;
     // Version and random, then session id, cipher suites and compression methods.
     let mut rest = hello.get(2 + 32..)?;
     for length_bytes in [1, 2, 1] {
-        vector(&mut rest, length_bytes)?;
+        take_length_prefixed(&mut rest, length_bytes)?;
     }
-    let mut extensions = vector(&mut rest, 2)?;
+    let mut extensions = take_length_prefixed(&mut rest, 2)?;
     while let Some(kind) = extensions.split_off(..2) {
         if kind == MAX_FRAGMENT_LENGTH {
             return Some(true);
         }
-        vector(&mut extensions, 2)?;
+        take_length_prefixed(&mut extensions, 2)?;
     }
     Some(false)
 }
@@ -64,17 +65,20 @@ mod tests {
     #[test]
     fn only_a_whole_hello_without_short_records_is_ordinary() {
         let ordinary = record(&[0, 43, 0, 3, 2, 3, 4]);
-        assert_eq!(Hello::of(&ordinary), Hello::Ordinary);
-        assert_eq!(Hello::of(&record(&[0, 23, 0, 0, 0, 1, 0, 1, 2])), Hello::Special);
-        assert_eq!(Hello::of(b"GET / HTTP/1.1"), Hello::Special);
-        assert_eq!(Hello::of(&[22, 3, 1, 0xff, 0xff]), Hello::Special);
+        assert_eq!(ClientHelloKind::classify(&ordinary), ClientHelloKind::Ordinary);
+        assert_eq!(
+            ClientHelloKind::classify(&record(&[0, 23, 0, 0, 0, 1, 0, 1, 2])),
+            ClientHelloKind::Special
+        );
+        assert_eq!(ClientHelloKind::classify(b"GET / HTTP/1.1"), ClientHelloKind::Special);
+        assert_eq!(ClientHelloKind::classify(&[22, 3, 1, 0xff, 0xff]), ClientHelloKind::Special);
         for end in 0..ordinary.len() {
-            assert_eq!(Hello::of(&ordinary[..end]), Hello::Incomplete, "{end}");
+            assert_eq!(ClientHelloKind::classify(&ordinary[..end]), ClientHelloKind::Incomplete, "{end}");
         }
         for length in 0..ordinary[4] {
             let mut fragment = ordinary.clone();
             fragment[4] = length;
-            assert_eq!(Hello::of(&fragment), Hello::Special, "{length}");
+            assert_eq!(ClientHelloKind::classify(&fragment), ClientHelloKind::Special, "{length}");
         }
     }
 }

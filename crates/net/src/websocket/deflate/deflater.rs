@@ -6,7 +6,7 @@ use std::io;
 use config::DeflateStrategy;
 use zlib_rs::{Deflate, DeflateConfig, DeflateFlush, Strategy};
 
-/// Shorter messages are sent as they are. So a client that only gets acknowledgements needs no compressor.
+/// Shorter messages are sent uncompressed, so a client that only gets acknowledgements needs no compressor.
 const MESSAGE_BYTES_MIN: usize = 64;
 /// Each flush ends with the same four bytes, which are not sent.
 const FLUSH_BYTES: usize = 4;
@@ -19,7 +19,7 @@ thread_local! {
 pub struct Deflater {
     config: DeflateConfig,
     takeover: bool,
-    /// With context takeover, from the first compressed message on.
+    /// The connection's own compressor, needed with context takeover. Created at the first compressed message.
     own: Option<Deflate>,
 }
 
@@ -27,7 +27,8 @@ impl Deflater {
     pub fn new(agreed: &config::Deflate) -> Deflater {
         let config = DeflateConfig {
             level: agreed.level.into(),
-            // The sign omits the header of zlib. zlib has no window of 8 bits, but with 9 it refers back by at most 250 bytes.
+            // A negative value omits the zlib header. zlib has no 8-bit window, but with 9 bits it refers back at most 250
+            // bytes.
             window_bits: -i32::from(agreed.server.bits.max(9)),
             mem_level: agreed.mem_level.into(),
             strategy: match agreed.strategy {
@@ -61,7 +62,7 @@ impl Deflater {
 }
 
 fn compress(stream: &mut Deflate, plain: &[u8]) -> io::Result<Vec<u8>> {
-    // Random bytes grow by at most an eighth and the headers of their blocks.
+    // Incompressible data grows by at most an eighth, plus the block headers.
     let mut payload = vec![0; plain.len() + plain.len() / 4 + 64];
     let before = stream.total_out();
     let outcome = stream.compress(plain, &mut payload, DeflateFlush::SyncFlush);

@@ -1,7 +1,7 @@
 //! Decompresses the messages of a client (RFC 7692 §7.2.2).
 //!
-//! A message goes piece by piece into the buffer of the reader, and never exists as a whole. So it needs no memory however much it
-//! expands, and the limits for packets and rates apply as without compression.
+//! A message is decompressed piece by piece into the reader's buffer, and never exists as a whole. So it needs no memory
+//! however much it expands, and the limits for packets and rates apply as without compression.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,14 +10,14 @@ use config::DeflateWindow;
 use tungstenite::Bytes;
 use zlib_rs::{Inflate, InflateError, InflateFlush, Status};
 
-use crate::wire::invalid;
+use crate::wire::invalid_data_error;
 
-/// Maximum input between two pauses. Blocks without data must not keep other clients waiting.
+/// Maximum number of input bytes before yielding to other clients, so that empty deflate blocks cannot delay them.
 const STEP_BYTES: usize = 16 << 10;
 /// The four bytes that the sender has removed, and an empty final block.
 const TAIL: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
 
-/// Between two messages it holds only the window.
+/// Decompresses the messages of one client. Between two messages it keeps only the sliding window.
 pub struct Inflater {
     /// The end of the output so far, to which later blocks may refer.
     history: VecDeque<u8>,
@@ -43,7 +43,7 @@ impl Inflater {
         }
     }
 
-    /// Takes the next message, after [`Inflater::read`] has returned `None`.
+    /// Starts the next compressed message. Call it only after [`Inflater::read`] has returned `None`.
     pub fn begin(&mut self, message: Bytes) {
         (self.input, self.inflated) = (message, 0);
     }
@@ -54,13 +54,14 @@ impl Inflater {
             if std::mem::take(&mut self.must_pause) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let count =
-                self.step(buffer).map_err(|_| invalid("a compressed WebSocket message is malformed"))?;
+            let count = self
+                .inflate_chunk(buffer)
+                .map_err(|_| invalid_data_error("a compressed WebSocket message is malformed"))?;
             self.inflated += count;
             if self.inflated > message_bytes_max {
-                return Err(invalid("a WebSocket message is too long after decompression"));
+                return Err(invalid_data_error("a WebSocket message is too long after decompression"));
             }
-            self.remember(&buffer[..count]);
+            self.append_to_history(&buffer[..count]);
             if count > 0 {
                 return Ok(Some(count));
             }
@@ -72,8 +73,8 @@ impl Inflater {
         self.stream.is_some() || !self.input.is_empty()
     }
 
-    fn step(&mut self, buffer: &mut [u8]) -> Result<usize, InflateError> {
-        let mut stream = self.stream.take().map_or_else(|| self.resume(), Ok)?;
+    fn inflate_chunk(&mut self, buffer: &mut [u8]) -> Result<usize, InflateError> {
+        let mut stream = self.stream.take().map_or_else(|| self.stream_with_history(), Ok)?;
         let (read, written) = (stream.total_in(), stream.total_out());
         let input = &self.input[..self.input.len().min(STEP_BYTES)];
         let status = stream.decompress(input, buffer, InflateFlush::NoFlush)?;
@@ -82,7 +83,7 @@ impl Inflater {
         let is_full = count == buffer.len();
         self.must_pause = !is_full && !self.input.is_empty();
         match status {
-            // More blocks may follow a final one (§7.2.3.4).
+            // More deflate blocks may follow a final block (RFC 7692 §7.2.3.4).
             Status::StreamEnd => {}
             _ if is_full || !self.input.is_empty() => self.stream = Some(stream),
             _ => check_end(stream)?,
@@ -90,7 +91,7 @@ impl Inflater {
         Ok(count)
     }
 
-    fn resume(&self) -> Result<Inflate, InflateError> {
+    fn stream_with_history(&self) -> Result<Inflate, InflateError> {
         let mut stream = Inflate::new(false, *DeflateWindow::BITS.end());
         let (older, newer) = self.history.as_slices();
         stream.set_dictionary(older)?;
@@ -98,7 +99,7 @@ impl Inflater {
         Ok(stream)
     }
 
-    fn remember(&mut self, output: &[u8]) {
+    fn append_to_history(&mut self, output: &[u8]) {
         if !self.window.takeover && !self.has_message() {
             self.history = VecDeque::new();
             return;
@@ -106,7 +107,7 @@ impl Inflater {
         let size = 1 << self.window.bits;
         let output = &output[output.len().saturating_sub(size)..];
         self.history.drain(..(self.history.len() + output.len()).saturating_sub(size));
-        // A capacity that is a power of two never exceeds the window.
+        // Round the capacity up to a power of two, so that it never exceeds the window size.
         let capacity = (self.history.len() + output.len()).next_power_of_two();
         self.history.reserve_exact(capacity - self.history.len());
         self.history.extend(output);

@@ -10,11 +10,11 @@ pub fn negotiate<'a>(
     listener: Deflate,
     mut offers: impl Iterator<Item = &'a str>,
 ) -> Option<(Deflate, String)> {
-    offers.find_map(|offer| accept(listener, offer))
+    offers.find_map(|offer| accept_offer(listener, offer))
 }
 
 /// Declines an offer with an unknown, repeated or invalid parameter.
-fn accept(mut agreed: Deflate, offer: &str) -> Option<(Deflate, String)> {
+fn accept_offer(mut agreed: Deflate, offer: &str) -> Option<(Deflate, String)> {
     let offer = offer.to_ascii_lowercase();
     let mut parameters = offer.split(';').map(str::trim);
     parameters.next().filter(|name| *name == NAME)?;
@@ -28,8 +28,12 @@ fn accept(mut agreed: Deflate, offer: &str) -> Option<(Deflate, String)> {
             _ if seen.contains(&name) => return None,
             ("server_no_context_takeover", None) => server.takeover = false,
             ("client_no_context_takeover", None) => client.takeover = false,
-            ("server_max_window_bits", Some(value)) => server.bits = server.bits.min(bits(value)?),
-            ("client_max_window_bits", Some(value)) => client.bits = client.bits.min(bits(value)?),
+            ("server_max_window_bits", Some(value)) => {
+                server.bits = server.bits.min(parse_window_bits(value)?)
+            }
+            ("client_max_window_bits", Some(value)) => {
+                client.bits = client.bits.min(parse_window_bits(value)?)
+            }
             ("client_max_window_bits", None) => {}
             _ => return None,
         }
@@ -54,7 +58,7 @@ fn accept(mut agreed: Deflate, offer: &str) -> Option<(Deflate, String)> {
 }
 
 /// Parses the size of a window. It may be quoted, and has no sign or leading zero.
-fn bits(value: &str) -> Option<u8> {
+fn parse_window_bits(value: &str) -> Option<u8> {
     let digits = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value);
     digits.parse().ok().filter(|bits| DeflateWindow::BITS.contains(bits) && !digits.starts_with(['0', '+']))
 }

@@ -241,7 +241,7 @@ fn output_is_valid_with_any_options() {
 fn only_longer_messages_after_the_login_are_compressed() {
     let mut pair = Pair::upgrade(Some(USUAL), &[]);
     assert!(!pair.deliver(&[0; 64]).0);
-    pair.server.logged_in();
+    pair.server.mark_authenticated();
     assert!(!pair.deliver(&[0; 63]).0);
     assert!(pair.deliver(&[0; 64]).0);
 }

@@ -1,27 +1,27 @@
-//! The thread that writes checkpoints, and compacts the journal behind each.
+//! The thread that writes checkpoints, and compacts the journal after each checkpoint.
 
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use consensus::{Checkpoint, Effect};
+use consensus::{CheckpointStep, Effect};
 use store::segments::{Catalog, NewCheckpoint};
 
-use super::Job;
-use super::writer::gives_up_ballast;
-use crate::replica::message::{ReplicaMessage, Tell};
+use super::JournalJob;
+use super::writer::free_ballast_if_disk_full;
+use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
-pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
+pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<JournalJob>, tell: &ReplicaSender) {
     let (mut new, mut next, mut has_failed) = (None, None, false);
     while let Some(job) = next.take().or_else(|| next_job(inbox)) {
         match job {
-            Job::Effect(Effect::Checkpoint(ticket, step)) => {
-                let mut result = write(catalog, &mut new, &step);
+            JournalJob::Effect(Effect::Checkpoint(ticket, step)) => {
+                let mut result = write_checkpoint_step(catalog, &mut new, &step);
                 tell(ReplicaMessage::CheckpointWritten(ticket, result.is_ok()));
-                if let (Ok(()), Checkpoint::End { before, live }) = (&result, step) {
+                if let (Ok(()), CheckpointStep::End { before, live }) = (&result, step) {
                     result = catalog.compact(before, &live, || {
                         next = inbox.try_recv().ok();
                         next.is_some()
@@ -29,35 +29,42 @@ pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tel
                     has_failed &= result.is_err();
                 }
                 if let Err(error) = result
-                    && !gives_up_ballast(data_dir, &error)
+                    && !free_ballast_if_disk_full(data_dir, &error)
                     && !std::mem::replace(&mut has_failed, true)
                 {
                     tracing::error!(%error, "the journal of replicated sessions cannot be compacted, trying again later");
                 }
             }
-            Job::Barrier(done) => done(),
-            Job::Effect(_) => {}
+            JournalJob::Barrier(done) => done(),
+            JournalJob::Effect(_) => {}
         }
     }
 }
 
-/// Only an idle thread returns its memory. That also unmaps the free pages of the shards, which a busy node needs again at once.
-fn next_job(inbox: &Receiver<Job>) -> Option<Job> {
+/// Waits for the next job. Frees memory only when idle, because that also unmaps the shards' free pages, which a busy node
+/// needs.
+fn next_job(inbox: &Receiver<JournalJob>) -> Option<JournalJob> {
     inbox.recv_timeout(IDLE_AFTER).ok().or_else(|| {
         platform::allocator::release_free_memory();
         inbox.recv().ok()
     })
 }
 
-/// An error ends the checkpoint.
-pub(super) fn write(catalog: &Catalog, new: &mut Option<NewCheckpoint>, step: &Checkpoint) -> io::Result<()> {
-    let earlier = new.take().filter(|_| !matches!(step, Checkpoint::Begin(_)));
+/// Writes one step of a checkpoint. An error abandons the whole checkpoint.
+pub(super) fn write_checkpoint_step(
+    catalog: &Catalog,
+    new: &mut Option<NewCheckpoint>,
+    step: &CheckpointStep,
+) -> io::Result<()> {
+    let earlier = new.take().filter(|_| !matches!(step, CheckpointStep::Begin(_)));
     let mut files = match step {
-        Checkpoint::Begin(_) => NewCheckpoint::begin(catalog)?,
+        CheckpointStep::Begin(_) => NewCheckpoint::begin(catalog)?,
         _ => earlier.ok_or(io::ErrorKind::NotFound)?,
     };
     match step {
-        Checkpoint::Begin(piece) | Checkpoint::Piece(piece) => files.add(piece).map(|()| *new = Some(files)),
-        Checkpoint::End { .. } => files.commit(catalog),
+        CheckpointStep::Begin(piece) | CheckpointStep::Piece(piece) => {
+            files.add(piece).map(|()| *new = Some(files))
+        }
+        CheckpointStep::End { .. } => files.commit(catalog),
     }
 }

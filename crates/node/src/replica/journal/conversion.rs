@@ -6,14 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::replicated::Sessions;
-use consensus::{Conversion, Effect, Fork};
+use consensus::{Effect, Fork, Format1Converter};
 use store::segments::{Catalog, Segments, format_1};
 
-use super::{DIR, checkpoints, new_backup, random, recover, stamp};
+use super::{DIR, checkpoints, create_backup_dir, random, recover, stamp};
 use crate::replica::imports;
 
 /// After a crash at any step the next call begins anew or completes it.
-pub(super) fn run(data_dir: &Path) -> io::Result<()> {
+pub(super) fn convert_old_journal(data_dir: &Path) -> io::Result<()> {
     let dir = data_dir.join(DIR);
     let new = dir.with_extension("new");
     if format_1::exists(&dir)? {
@@ -21,8 +21,8 @@ pub(super) fn run(data_dir: &Path) -> io::Result<()> {
             fs::remove_dir_all(&new)?;
         }
         convert(&dir, &new).inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
-        let backup = new_backup(data_dir)?;
-        stamp::remove(&dir);
+        let backup = create_backup_dir(data_dir)?;
+        stamp::remove_stamp_file(&dir);
         fs::rename(&dir, backup.join(DIR))?;
         tracing::warn!(old_files = %backup.display(), "the replicated sessions are converted to format 2");
     }
@@ -34,11 +34,12 @@ pub(super) fn run(data_dir: &Path) -> io::Result<()> {
 }
 
 fn convert(from: &Path, to: &Path) -> io::Result<()> {
-    let mut conversion = Conversion::default();
-    let is_torn = format_1::read(from, |number, record| conversion.record(number, record))?;
-    // The old release has run in between, with a new log or a restored one, as it did not see ours.
+    let mut conversion = Format1Converter::default();
+    let is_torn = format_1::read(from, |number, record| conversion.add_record(number, record))?;
+    // The old release did not see the format 2 journal and has run with a new or restored log. Set that journal aside for
+    // import.
     if conversion.differs_from(&recover(from, 1, || Ok(()))?.1) {
-        imports::set_aside(from, Fork::default())?;
+        imports::set_aside_for_import(from, Fork::default())?;
     }
     let Some(effects) = conversion.finish(Sessions::new(1, random()), is_torn || stamp::is_copy(from)) else {
         tracing::error!(
@@ -50,7 +51,9 @@ fn convert(from: &Path, to: &Path) -> io::Result<()> {
     for effect in effects {
         match effect {
             Effect::Append(address, record) => segments.append(address, &record),
-            Effect::Checkpoint(_, step) => checkpoints::write(&segments.catalog, &mut checkpoint, &step)?,
+            Effect::Checkpoint(_, step) => {
+                checkpoints::write_checkpoint_step(&segments.catalog, &mut checkpoint, &step)?
+            }
             _ => {}
         }
         if segments.is_full() {

@@ -5,35 +5,36 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, slice, thread};
 
-use consensus::{Bytes, Effect, Read};
+use consensus::{Bytes, Effect, JournalRead};
 use store::segments::Catalog;
 
-use crate::replica::message::{ReplicaMessage, Tell};
+use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// Attempts after which an error of the medium counts as damage. Other errors, such as too many open files, never do.
+/// Number of read attempts after which an I/O error (EIO) counts as damage. Other errors, such as too many open files, never
+/// do.
 const ATTEMPTS: u32 = 25;
 
-pub(super) fn run(catalog: &Catalog, inbox: Receiver<Effect>, tell: &Tell) {
+pub(super) fn run(catalog: &Catalog, inbox: Receiver<Effect>, tell: &ReplicaSender) {
     for effect in inbox {
         match effect {
-            Effect::Read(ticket, Read::Bytes(ranges)) => {
-                tell(ReplicaMessage::WasRead(ticket, read(catalog, &ranges)))
+            Effect::Read(ticket, JournalRead::Bytes(ranges)) => {
+                tell(ReplicaMessage::WasRead(ticket, read_with_retries(catalog, &ranges)))
             }
-            Effect::Read(ticket, Read::Records(range)) => {
+            Effect::Read(ticket, JournalRead::Records(range)) => {
                 let mut records = Vec::new();
-                // A node that needs unreadable records gets a snapshot.
+                // Ignore read errors: a node that needs unreadable records gets a snapshot instead.
                 let _ = catalog.scan(range, |_, record| records.push(Bytes::copy_from_slice(record)));
                 tell(ReplicaMessage::WasRead(ticket, records));
             }
-            // Without the repair the next read asks the other nodes again.
+            // Ignore a failed repair: the next read then asks the other nodes again.
             Effect::Repair(address, bytes) => _ = catalog.repair(address, &bytes),
             _ => {}
         }
     }
 }
 
-fn read(catalog: &Catalog, ranges: &[Range<u64>]) -> Vec<Bytes> {
+fn read_with_retries(catalog: &Catalog, ranges: &[Range<u64>]) -> Vec<Bytes> {
     let is_of_medium = |error: &io::Error| error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     for attempt in 1.. {
         match catalog.read(ranges) {

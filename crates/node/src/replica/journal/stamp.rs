@@ -1,40 +1,41 @@
-//! Tells the files that this node has written from a copy of them, such as a backup. No tool copies the time at which a file was
-//! created. So `data/replica.stamp` holds that time of itself and of the journal's directory, and is made anew as the journal grows.
+//! Detects whether the journal is a copy, such as a restored backup. Copy tools do not preserve file creation times, so
+//! `data/replica.stamp` stores its own creation time and that of the journal directory. The file is recreated as the journal
+//! grows.
 //!
-//! A snapshot of the whole file system keeps these times. Only other nodes can recognise that one.
+//! A snapshot of the whole file system preserves creation times. Only other nodes can detect such a copy.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-/// False also if there is no stamp, or the file system does not keep the times.
+/// Returns whether the journal is a copy. False if there is no stamp file, or the file system has no creation times.
 pub fn is_copy(journal: &Path) -> bool {
     let stamp = journal.with_extension("stamp");
-    match (fs::read_to_string(&stamp), text(&stamp, journal)) {
+    match (fs::read_to_string(&stamp), stamp_file_contents(&stamp, journal)) {
         // A power cut may leave an empty file.
         (Ok(written), Ok(actual)) => written.ends_with('\n') && written != actual,
         _ => false,
     }
 }
 
-pub fn renew(journal: &Path) -> io::Result<()> {
+pub fn renew_stamp_file(journal: &Path) -> io::Result<()> {
     let new = journal.with_extension("stamp.new");
     let mut file = File::create(&new)?;
-    let written = text(&new, journal).and_then(|text| file.write_all(text.as_bytes()));
+    let written = stamp_file_contents(&new, journal).and_then(|text| file.write_all(text.as_bytes()));
     let stamp = journal.with_extension("stamp");
-    // An outdated stamp would pass for that of a copy at each start.
+    // On failure remove the old stamp file too, because it would make the journal look like a copy at each start.
     written
         .and_then(|()| fs::rename(&new, &stamp))
         .inspect_err(|_| [new, stamp].iter().for_each(|file| drop(fs::remove_file(file))))
 }
 
-/// For a directory that is replaced on purpose.
-pub fn remove(journal: &Path) {
+/// Removes the stamp file, for a journal directory that is replaced on purpose.
+pub fn remove_stamp_file(journal: &Path) {
     let _ = fs::remove_file(journal.with_extension("stamp"));
 }
 
-fn text(stamp: &Path, journal: &Path) -> io::Result<String> {
+fn stamp_file_contents(stamp: &Path, journal: &Path) -> io::Result<String> {
     let created = |path: &Path| -> io::Result<u128> {
         Ok(fs::metadata(path)?.created()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())
     };
@@ -50,7 +51,7 @@ mod tests {
         let read = || fs::read_to_string(journal.with_extension("stamp")).ok();
         let before = read();
         while read() == before {
-            renew(journal).unwrap();
+            renew_stamp_file(journal).unwrap();
         }
     }
 

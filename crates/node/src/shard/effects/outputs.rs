@@ -1,49 +1,49 @@
-//! The outputs of connections in one turn: which have to be written, which are held back, and their spare buffers.
+//! Tracks which connection outputs must be written in this loop iteration and which are held back, and pools their buffers.
 
 use std::sync::atomic::Ordering;
 
-use broker::{Cause, ConnId, Extent, Ticket};
+use broker::{ConnId, ConnectionEndCause, RouteSyncScope, Ticket};
 
 use super::ShardEffects;
-use crate::shard::message::Note;
-use crate::shard::output::Output;
+use crate::shard::message::ShardNotification;
+use crate::shard::output::ConnectionOutput;
 
-/// Number and size of buffers that are kept for outputs.
+/// Maximum number of spare output buffers. `SPARE_BYTES_MAX` is the maximum size of each.
 const SPARES_MAX: usize = 256;
 const SPARE_BYTES_MAX: usize = 64 << 10;
 
-/// Marks the tickets of output holds. The tickets of the machine count from 1.
+/// Flag bit in the tickets that hold back a connection's output. The state machine's own tickets count from 1 and lack it.
 const HOLD: u64 = 1 << 63;
-/// The number of a hold wraps at this value.
+/// The sequence number of output holds wraps around at this value.
 const HOLDS_MAX: u32 = (1 << 31) - 1;
 
 impl ShardEffects {
     /// Resets the output of a new connection.
-    pub(in crate::shard) fn open(&mut self, conn: ConnId) {
-        *self.output(conn) = Output::default();
+    pub(in crate::shard) fn reset_output(&mut self, conn: ConnId) {
+        *self.output(conn) = ConnectionOutput::default();
     }
 
-    pub(in crate::shard) fn output(&mut self, conn: ConnId) -> &mut Output {
+    pub(in crate::shard) fn output(&mut self, conn: ConnId) -> &mut ConnectionOutput {
         &mut self.outs[conn.0 as usize]
     }
 
-    /// Holds back the output of a new client until all peers know that its client id is here. So a client that has its CONNACK
-    /// finds its session from any node.
+    /// Holds back the output of a new client until all peers know that its client id is on this node. So a client that has
+    /// received its CONNACK can find its session from any node.
     pub(in crate::shard) fn hold_output(&mut self, conn: ConnId) {
         if self.shared.has_peers.load(Ordering::Relaxed) {
-            self.hold_for(conn, Extent::Cluster);
+            self.hold_output_until_routed(conn, RouteSyncScope::Cluster);
         }
     }
 
-    pub(super) fn hold_for(&mut self, conn: ConnId, extent: Extent) {
+    pub(super) fn hold_output_until_routed(&mut self, conn: ConnId, extent: RouteSyncScope) {
         self.holds = self.holds % HOLDS_MAX + 1;
         let hold = self.holds;
         let ticket = Ticket(HOLD | u64::from(hold) << 32 | u64::from(conn.0));
-        self.mark(conn).hold = hold;
-        self.notes.push(Note::Routes { extent, ticket });
+        self.mark_dirty(conn).hold = hold;
+        self.notes.push(ShardNotification::Routes { extent, ticket });
     }
 
-    /// Ends a hold. Returns false if the ticket belongs to the machine.
+    /// Releases the output that `ticket` holds back. Returns false if the ticket belongs to the state machine instead.
     pub(in crate::shard) fn release_output(&mut self, ticket: Ticket) -> bool {
         if ticket.0 & HOLD == 0 {
             return false;
@@ -51,27 +51,27 @@ impl ShardEffects {
         let conn = ConnId(ticket.0 as u32);
         let hold = (ticket.0 >> 32) as u32 & HOLDS_MAX;
         if self.outs[conn.0 as usize].hold == hold {
-            self.mark(conn).hold = 0;
+            self.mark_dirty(conn).hold = 0;
         }
         true
     }
 
     /// Flushes the output of a connection whose socket is writable again.
-    pub(in crate::shard) fn writable_again(&mut self, at: u32) {
-        self.mark(ConnId(at));
+    pub(in crate::shard) fn resume_writing(&mut self, at: u32) {
+        self.mark_dirty(ConnId(at));
     }
 
-    /// Sends the output of a connection at the end of this turn.
+    /// Schedules the output of a connection to be written at the end of this loop iteration.
     pub(in crate::shard) fn send_output(&mut self, conn: ConnId) {
-        self.mark(conn);
+        self.mark_dirty(conn);
     }
 
     /// Ends a connection whose client has not logged in.
     pub(in crate::shard) fn refuse(&mut self, conn: ConnId, reason: mqtt::Reason) {
-        self.mark(conn).ended = Some(Cause::Refused(reason));
+        self.mark_dirty(conn).ended = Some(ConnectionEndCause::Refused(reason));
     }
 
-    pub(super) fn mark(&mut self, conn: ConnId) -> &mut Output {
+    pub(super) fn mark_dirty(&mut self, conn: ConnId) -> &mut ConnectionOutput {
         let output = &mut self.outs[conn.0 as usize];
         if !output.dirty {
             output.dirty = true;

@@ -1,4 +1,4 @@
-//! Frames for sibling shards: one batch for each in a turn, with back-pressure.
+//! Frames for sibling shards: one batch per sibling in each loop iteration, with back-pressure.
 
 use broker::routes::Destination;
 use broker::{DropReason, Effects};
@@ -10,20 +10,21 @@ use crate::shard::message::{ShardHandle, ShardMessage};
 
 /// Maximum bytes of frames that wait for a sibling shard. Further frames are dropped and counted.
 const SIBLING_BYTES_MAX: usize = 64 << 20;
-/// Publishers are paused while more bytes than this wait for a sibling shard, which handles all of them in one turn.
+/// Publishers are paused while more bytes than this are queued for a sibling shard, which handles all of them in one
+/// iteration.
 const SIBLING_BYTES_MANY: usize = 8 << 20;
-/// Number and size of received batch buffers that are kept for outgoing batches.
+/// Maximum number of received batch buffers that are kept for outgoing batches. The next constant limits their size.
 const SPARE_BATCHES_MAX: usize = 4;
 const SPARE_BATCH_BYTES_MAX: usize = 256 << 10;
 
 impl ShardEffects {
-    /// Checks whether the siblings have caught up.
+    /// Clears `siblings_are_behind` if all sibling shards have caught up.
     pub(in crate::shard) fn check_siblings(&mut self) {
         let is_behind = |shard: &ShardHandle| shard.sender.bytes_waiting() > SIBLING_BYTES_MANY;
         self.siblings_are_behind = self.siblings_are_behind && self.siblings.iter().any(is_behind);
     }
 
-    /// Returns the batch for the next frame to a sibling; `None` if that is too far behind.
+    /// Returns the batch for the next frame to a sibling shard; `None` if too many bytes are queued for that shard.
     #[inline]
     pub(super) fn batch_for(&mut self, sibling: Destination) -> Option<&mut FrameBatch> {
         let shard = usize::from(sibling.number());
@@ -42,11 +43,11 @@ impl ShardEffects {
     pub(super) fn drop_frame(&mut self, destination: Destination, message: Option<MessageRef<'_>>) {
         self.traffic.dropped += 1;
         let peer = destination.is_peer().then(|| self.interest().node_key(destination));
-        self.dropped(message.as_ref(), peer, DropReason::LaneFull);
+        self.report_dropped(message.as_ref(), peer, DropReason::LaneFull);
     }
 
-    /// Sends the collected frames to the sibling shards. This happens before acknowledgements leave: otherwise a client that has
-    /// its PUBACK and then subscribes on a sibling could get its own message as a new one.
+    /// Sends the collected frames to the sibling shards. This happens before acknowledgements are written: otherwise a
+    /// client that has its PUBACK and then subscribes on a sibling shard could receive its own earlier message.
     pub(in crate::shard) fn send_frames(&mut self) {
         for (shard, batch) in self.batches.iter_mut().enumerate() {
             if !batch.is_empty() {
@@ -59,7 +60,7 @@ impl ShardEffects {
         }
     }
 
-    /// Returns the siblings that get frames in this turn.
+    /// Returns the sibling shards that get frames in this loop iteration.
     pub(in crate::shard) fn siblings_with_frames(&self) -> Vec<usize> {
         (0..self.batches.len()).filter(|shard| !self.batches[*shard].is_empty()).collect()
     }
@@ -82,11 +83,11 @@ mod tests {
 
     use super::*;
     use crate::control::message::ControlHandle;
-    use crate::delayed::Delayed;
-    use crate::pressure::Gauge;
+    use crate::delayed::DelayedStore;
+    use crate::pressure::MemoryGauge;
     use crate::retained::RetainedStore;
     use crate::session_logs::SessionLogs;
-    use crate::shard::Shared;
+    use crate::shard::SharedNodeState;
     use crate::shard::lanes::Lanes;
     use auth::{AccessControl, AccessStore};
     use config::{MemoryLimit, Retainer};
@@ -105,7 +106,7 @@ mod tests {
         let settings =
             config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
-        let shared = Shared {
+        let shared = SharedNodeState {
             watchers: Default::default(),
             shards: 2,
             coalesces_wakeups: false.into(),
@@ -113,7 +114,7 @@ mod tests {
             interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
                 .reader(),
             retained: retained.expect("opens"),
-            delayed: Arc::new(Delayed::open(&store, disk.clone(), None).expect("opens")),
+            delayed: Arc::new(DelayedStore::open(&store, disk.clone(), None).expect("opens")),
             registrations: Arc::default(),
             access_control: Arc::new(
                 AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules"),
@@ -123,7 +124,7 @@ mod tests {
             has_replicated_sessions: Arc::default(),
             has_current_log: false.into(),
             disk,
-            memory: Arc::new(Gauge::new(MemoryLimit::Off)),
+            memory: Arc::new(MemoryGauge::new(MemoryLimit::Off)),
             clock,
             control: ControlHandle { sender: control },
             has_peers: Arc::default(),
@@ -132,21 +133,21 @@ mod tests {
             gateway_traffic: Default::default(),
             is_sys_wanted: Arc::default(),
         };
-        let shards = [(); 2].map(|()| crate::shard::prepare().expect("a shard"));
+        let shards = [(); 2].map(|()| crate::shard::prepare_shard().expect("a shard"));
         let handles = shards.iter().map(|shard| shard.handle()).collect();
         let mut fx = ShardEffects::new(Arc::new(shared), handles, Destination::shard(0), Lanes::new(0));
         let mut sent = 0;
-        while fx.may_read() {
+        while fx.accepts_client_messages() {
             fx.forward(Destination::shard(1), [&[0; 1 << 20], &[]]);
             sent += 1;
         }
         assert!(sent <= 10, "{sent} MB in one turn");
         fx.send_frames();
         fx.check_siblings();
-        assert!(!fx.may_read());
+        assert!(!fx.accepts_client_messages());
         shards[1].inbox.take(&mut Vec::new());
         fx.check_siblings();
-        assert!(fx.may_read() && fx.traffic.dropped == 0);
+        assert!(fx.accepts_client_messages() && fx.traffic.dropped == 0);
         thread.stop();
     }
 }

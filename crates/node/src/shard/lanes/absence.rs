@@ -1,8 +1,8 @@
-//! Outgoing lanes without a connection. Such a lane pauses no publisher: it is a queue that drops its oldest messages.
+//! Outgoing lanes without a connection. Such a lane never pauses publishers: it drops its oldest messages when it is full.
 
 use std::cmp::Ordering;
 
-use broker::registry::Absence;
+use broker::registry::AbsenceReason;
 use broker::routes::Destination;
 use broker::{DropReason, Drops, frame_has_picks, frame_is_regrouped};
 use cluster::Incarnation;
@@ -11,24 +11,24 @@ use super::Lanes;
 use super::data_lane::DataLane;
 use super::kinds::FORWARD;
 
-/// Messages for peers that were dropped after they had waited.
+/// Counts of the messages that were queued for peers and then dropped.
 #[derive(Default)]
-pub(super) struct Dropped {
-    /// Since the start.
+pub(super) struct LaneDropCounts {
+    /// Number of dropped messages since the start of the node.
     total: u64,
-    /// Since the last report, by the name of the peer.
+    /// Messages dropped since the last report, by the name of the peer.
     recent: Drops,
 }
 
 impl Lanes {
-    pub fn name_peer(&mut self, peer: Destination, name: String) {
-        let at = self.outgoing_or_new(peer);
+    pub fn set_peer_name(&mut self, peer: Destination, name: String) {
+        let at = self.outgoing_index_or_insert(peer);
         self.lanes[at].name = name;
     }
 
-    /// The peer counts as down: publishers do not wait for it. The lane keeps its frames for the next connection.
-    pub fn peer_down(&mut self, peer: Destination, absence: Absence) {
-        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
+    /// Marks a peer as down, so that publishers do not wait for it. The lane keeps its frames for the next connection.
+    pub fn handle_peer_down(&mut self, peer: Destination, absence: AbsenceReason) {
+        let Some(lane) = self.outgoing_index(peer).map(|at| &mut self.lanes[at]) else { return };
         lane.wire = None;
         lane.lane.disconnected();
         if lane.absence.is_none() {
@@ -39,12 +39,13 @@ impl Lanes {
         }
     }
 
-    /// Prepares a lane without a connection for a frame, which may displace the oldest ones.
+    /// Makes room for a frame in a lane without a connection, by dropping the oldest frames if necessary.
     #[cold]
-    pub(super) fn prepare_unconnected(&mut self, at: usize, frame: [&[u8]; 2]) {
+    pub(super) fn make_room_while_disconnected(&mut self, at: usize, frame: [&[u8]; 2]) {
         let lane = &mut self.lanes[at];
         let (peer, mut dropped) = (lane.peer, 0);
-        // A shard hears that a peer is down a moment before its routes say so. The picks are in the first piece.
+        // Routes may still pick group members on a peer that has just gone down; redirect these. `frame[0]` lists the picked
+        // members.
         if lane.absence.is_some() && frame_has_picks(frame[0]) {
             self.orphans.push((peer, frame.concat()));
         }
@@ -56,12 +57,12 @@ impl Lanes {
         self.count_dropped(peer, DropReason::NodeQueueFull, dropped);
     }
 
-    /// Notes the process in which the peer of a lane runs; frames for an earlier one are dropped. Returns false if that process has
-    /// ended.
-    pub(super) fn renew(&mut self, at: usize, run: Incarnation) -> bool {
+    /// Records the incarnation (process) of a lane's peer, and drops frames for an earlier incarnation. Returns false if
+    /// `run` is older than the known incarnation.
+    pub(super) fn set_peer_incarnation(&mut self, at: usize, run: Incarnation) -> bool {
         let lane = &mut self.lanes[at];
         let (peer, kept) = (lane.peer, lane.kept_messages());
-        let order = lane.lane.renew(run);
+        let order = lane.lane.update_peer_incarnation(run);
         if order == Ordering::Greater {
             lane.wire = None;
             self.count_dropped(peer, DropReason::NodeGone, kept);
@@ -73,30 +74,30 @@ impl Lanes {
         !self.orphans.is_empty()
     }
 
-    /// Takes the frames for members of shared groups that peers which are down have not acknowledged.
+    /// Takes the unacknowledged frames for shared group members on peers that are down.
     pub fn take_orphans(&mut self) -> Vec<(Destination, Vec<u8>)> {
         std::mem::take(&mut self.orphans)
     }
 
     /// Counts messages that waited for a peer and are dropped.
     pub fn count_dropped(&mut self, peer: Destination, reason: DropReason, count: u64) {
-        let name = self.outgoing(peer).map_or("", |at| &self.lanes[at].name);
+        let name = self.outgoing_index(peer).map_or("", |at| &self.lanes[at].name);
         self.dropped.total += count;
         self.dropped.recent.add(name, reason, count);
     }
 
-    /// Reports the messages that still wait for silent peers when this node has stopped.
-    pub fn abandon(&mut self) {
+    /// Counts the messages that are still queued for silent peers as dropped, when this node stops.
+    pub fn count_queued_as_dropped(&mut self) {
         let kept: Vec<_> = self.lanes.iter().map(|(_, lane)| (lane.peer, lane.kept_messages())).collect();
         kept.into_iter().for_each(|(peer, count)| self.count_dropped(peer, DropReason::NodeStopped, count));
     }
 
-    /// The number of those messages since the start.
-    pub fn dropped(&self) -> u64 {
+    /// Returns the number of queued messages for peers that were dropped since the start of the node.
+    pub fn dropped_total(&self) -> u64 {
         self.dropped.total
     }
 
-    /// Takes those since the last call, by the name of the peer.
+    /// Takes the drop counts since the last call, by the name of the peer.
     pub fn take_drops(&mut self) -> Drops {
         std::mem::take(&mut self.dropped.recent)
     }
@@ -105,7 +106,7 @@ impl Lanes {
 impl DataLane {
     /// The number of messages that wait for sessions of a silent peer. QoS 1 messages of shared groups go to other members.
     pub(super) fn kept_messages(&self) -> u64 {
-        if self.absence != Some(Absence::OutOfReach) {
+        if self.absence != Some(AbsenceReason::OutOfReach) {
             return 0;
         }
         self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(*body)).count()

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice, Write};
 
-use broker::registry::Absence;
+use broker::registry::AbsenceReason;
 use broker::routes::Destination;
 use cluster::bus::lane::{Lane, LaneError};
 use cluster::{Incarnation, NodeId};
@@ -10,56 +10,56 @@ use mio::Token;
 use net::wire::Wire;
 
 use super::FREE_BYTES_MIN;
-use super::reader::{Frames, LaneReader};
+use super::reader::{FrameCollector, LaneReader};
 
-/// Maximum pieces of one write.
+/// Maximum number of slices in one vectored write.
 const PIECES_MAX: usize = 16;
 
 /// A data lane and its connection.
 pub(super) struct DataLane {
     pub peer: Destination,
-    /// Origin of an incoming lane; `None` for an outgoing one.
+    /// The sender of an incoming lane as (node, incarnation, lane number); `None` for an outgoing lane.
     pub from: Option<(NodeId, Incarnation, u16)>,
     pub lane: Lane,
     /// The name of the peer of an outgoing lane, for alarms.
     pub name: String,
-    /// Present while the peer of an outgoing lane counts as down.
-    pub absence: Option<Absence>,
+    /// The kind of absence while the peer of an outgoing lane is down; otherwise `None`.
+    pub absence: Option<AbsenceReason>,
     pub wire: Option<Wire>,
     pub reader: LaneReader,
     /// The peer has closed the connection.
     pub has_ended: bool,
     pub readable: bool,
     pub writable: bool,
-    /// The last time at which the socket was writable and got bytes.
+    /// The last time at which the socket accepted bytes.
     pub written_at: u64,
     pub token: Token,
     /// The control thread wants to know whether the peer is alive.
     pub is_alive_asked: bool,
-    /// The number of a frame that was queued, and when. It shows how long frames wait for their acknowledgement.
+    /// The number of one sampled frame and the time at which it was queued, used to measure the acknowledgement lag.
     pub mark: Option<(u64, cluster::Now)>,
 }
 
 impl DataLane {
-    /// Marks the last queued frame, unless an earlier one is marked and still waits.
-    pub fn update_mark(&mut self, now: cluster::Now) {
-        if self.mark.is_none_or(|(frame, _)| self.lane.done() >= frame) {
+    /// Samples the last queued frame for the lag measurement, unless an earlier sample is still unacknowledged.
+    pub fn update_lag_sample(&mut self, now: cluster::Now) {
+        if self.mark.is_none_or(|(frame, _)| self.lane.finished_frames() >= frame) {
             self.mark = (self.lane.backlog() > 0).then(|| (self.lane.stats().pushed, now));
         }
     }
 
-    /// Returns for how long the marked frame has waited, in milliseconds.
+    /// Returns how many milliseconds the sampled frame has been waiting for its acknowledgement.
     pub fn lag_ms(&self, now: cluster::Now) -> u64 {
-        let waiting = self.mark.filter(|(frame, _)| self.lane.done() < *frame);
+        let waiting = self.mark.filter(|(frame, _)| self.lane.finished_frames() < *frame);
         waiting.map_or(0, |(_, since)| now.at.saturating_sub(since.at))
     }
 
-    /// Reads until at least half as many bytes have come as `buffer` has, and adds their number to `received`.
+    /// Reads until no data is left or half the size of `buffer` was read, and adds the number of bytes to `received`.
     pub fn read(
         &mut self,
         buffer: &mut [u8],
         now: cluster::Now,
-        frames: &mut Frames<'_>,
+        frames: &mut FrameCollector<'_>,
         received: &mut u64,
     ) -> io::Result<()> {
         let enough = *received + buffer.len() as u64 / 2;
@@ -68,7 +68,7 @@ impl DataLane {
                 Ok(read) if read.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(read) => {
                     *received += read.bytes as u64;
-                    self.readable = !read.is_short || self.has_ended || wire.may_hold_more();
+                    self.readable = !read.is_short || self.has_ended || wire.may_have_buffered_input();
                     if let Err(why) =
                         self.reader.receive(&mut self.lane, &buffer[..read.buffered], now, frames)
                     {
@@ -88,19 +88,19 @@ impl DataLane {
         self.lane.has_output() || self.wire.as_ref().is_some_and(Wire::has_unsent)
     }
 
-    /// Writes what the socket takes, and adds the number of bytes to `sent`.
+    /// Writes as many bytes as the socket accepts, and adds their number to `sent`.
     pub fn write(&mut self, now: cluster::Now, sent: &mut u64) -> io::Result<()> {
         let Some(wire) = &mut self.wire else { return Ok(()) };
         while self.writable {
             self.written_at = now.at;
             if !self.lane.has_output() {
-                if wire.is_tls() && !wire.push()? {
+                if wire.is_tls() && !wire.flush_unsent()? {
                     self.writable = false;
                 }
                 break;
             }
             let (mut pieces, mut used) = ([IoSlice::new(&[]); PIECES_MAX], 0);
-            for piece in self.lane.pieces().take(PIECES_MAX) {
+            for piece in self.lane.pieces_to_write().take(PIECES_MAX) {
                 pieces[used] = IoSlice::new(piece);
                 used += 1;
             }
@@ -116,7 +116,7 @@ impl DataLane {
         Ok(())
     }
 
-    /// A lane without a connection must not pause publishers.
+    /// Returns whether publishers must wait for this lane. A lane without a connection never counts as full.
     pub fn is_full(&self) -> bool {
         self.wire.is_some() && self.lane.capacity() < FREE_BYTES_MIN
     }
@@ -125,7 +125,7 @@ impl DataLane {
         self.from.map(|(node, ..)| node)
     }
 
-    pub fn is_of(&self, node: NodeId) -> bool {
+    pub fn is_from(&self, node: NodeId) -> bool {
         self.sender() == Some(node)
     }
 
@@ -142,7 +142,7 @@ impl DataLane {
         );
     }
 
-    pub fn disconnected(&mut self, lost: &mut Vec<Destination>) {
+    pub fn handle_disconnect(&mut self, lost: &mut Vec<Destination>) {
         self.wire = None;
         self.reader = LaneReader::default();
         self.lane.disconnected();

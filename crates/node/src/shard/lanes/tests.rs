@@ -25,10 +25,10 @@ fn begun(lanes: &mut Lanes, peer: u16, number: u16, bytes: usize) -> usize {
     lane.receive(
         &said,
         cluster::Now::new(0, 0),
-        &mut Frames { forwarded: &mut FrameBatch::default(), from: None, replica: &mut Vec::new() },
+        &mut FrameCollector { forwarded: &mut FrameBatch::default(), from: None, replica: &mut Vec::new() },
     )
     .expect("sound");
-    assert_eq!(lane.unfinished(), bytes);
+    assert_eq!(lane.partial_frame_bytes(), bytes);
     at
 }
 
@@ -37,19 +37,19 @@ fn a_peer_must_complete_one_large_frame_before_its_others_are_read() {
     let mut lanes = Lanes::new(0);
     let first = begun(&mut lanes, 0, 0, 40 << 20);
     let other = begun(&mut lanes, 1, 0, 1 << 20);
-    assert!(lanes.waiting().is_empty(), "one is no more than it may be");
+    assert!(lanes.read_paused_lanes().is_empty(), "one is no more than it may be");
     let second = begun(&mut lanes, 0, 1, 30 << 20);
     let idle = begun(&mut lanes, 0, 2, 4);
-    assert_eq!(lanes.waiting(), [second, idle]);
+    assert_eq!(lanes.read_paused_lanes(), [second, idle]);
     lanes.lanes.remove(first);
-    assert!(lanes.waiting().is_empty());
+    assert!(lanes.read_paused_lanes().is_empty());
     assert!(lanes.lanes.contains(other));
 }
 
 #[test]
 fn the_lag_is_the_time_for_which_a_frame_waits() {
     let (mut lanes, peer, now) = (Lanes::new(0), Destination::peer(0), |at| cluster::Now::new(at, at));
-    lanes.peer_up(peer, 1);
+    lanes.handle_peer_up(peer, 1);
     lanes.flush(now(1_000), &mut Vec::new());
     assert_eq!(lanes.metrics(now(5_000)).lag_ms, 0);
     lanes.push(peer, [b"fra", b"me"]);
@@ -59,7 +59,7 @@ fn the_lag_is_the_time_for_which_a_frame_waits() {
     let metrics = lanes.metrics(now(8_000));
     assert_eq!((metrics.lag_ms, metrics.bytes_waiting), (2_000, 20));
     // The peer starts anew, and the frames for its old process are dropped.
-    lanes.peer_up(peer, 2);
+    lanes.handle_peer_up(peer, 2);
     assert_eq!(lanes.metrics(now(9_000)).lag_ms, 0);
 }
 
@@ -90,17 +90,17 @@ impl Link {
         socket2::SockRef::from(&here).set_send_buffer_size(32 << 10).unwrap();
         let (poll, peer, now) = (mio::Poll::new().unwrap(), self.peer, cluster::Now::new(1, 1));
         let out = LaneOut { incarnation: 1, wire: Wire::plain(here), rest: Vec::new() };
-        assert!(self.own.connected_out(peer, out, poll.registry(), now));
+        assert!(self.own.attach_outgoing(peer, out, poll.registry(), now));
         let (node, wire) = (NodeId([1; 16]), Wire::plain(there));
         let lane_in = LaneIn { peer, node, incarnation: 1, lane: 0, wire, rest: Vec::new() };
-        self.other.connected_in(lane_in, poll.registry(), now, &mut FrameBatch::default());
+        self.other.attach_incoming(lane_in, poll.registry(), now, &mut FrameBatch::default());
     }
 
     fn turns(&mut self, count: usize, with_frames: bool) {
         let (mut received, now) = (ReceivedFrames::default(), cluster::Now::new(1, 1));
         for _ in 0..count {
             for lanes in [&mut self.own, &mut self.other] {
-                lanes.ready(0, true, true);
+                lanes.mark_ready(0, true, true);
                 lanes.read(with_frames, now, &mut received, &mut Vec::new(), &mut Vec::new());
                 lanes.flush(now, &mut Vec::new());
             }
@@ -176,20 +176,20 @@ fn the_end_of_a_link_is_found_behind_its_last_bytes() {
     link.own.push(link.peer, [&[0; IN_PLACE_BYTES_MIN], b""]);
     link.turns(1, true);
     drop(link.other);
-    link.own.note_end(0);
+    link.own.mark_closed_by_peer(0);
     let mut lost = Vec::new();
     link.own.read(true, cluster::Now::new(1, 1), &mut ReceivedFrames::default(), &mut lost, &mut Vec::new());
-    assert_eq!((link.own.unacknowledged(), lost), (0, vec![link.peer]));
+    assert_eq!((link.own.unacknowledged_lane_count(), lost), (0, vec![link.peer]));
 }
 
 #[test]
 fn a_slow_link_is_congested_and_a_stalled_one_is_not() {
     let (mut link, large) = (Link::new(), message(300_000));
     link.own.push_shared(link.peer, &HEAD, &large);
-    assert_eq!(link.own.take_blocked(), None);
+    assert_eq!(link.own.take_blocked_peer(), None);
     link.turns(1, true);
     link.own.push_shared(link.peer, &HEAD, &large);
-    assert_eq!(link.own.take_blocked(), Some(link.peer));
+    assert_eq!(link.own.take_blocked_peer(), Some(link.peer));
     assert!(link.own.is_congested(link.peer, 1) && !link.own.is_congested(link.peer, 1 + STALLED_MS));
     link.turns(100, true);
     assert!(!link.own.is_congested(link.peer, 1));

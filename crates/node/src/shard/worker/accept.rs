@@ -4,8 +4,8 @@ use super::*;
 
 impl Worker {
     pub(super) fn listen(&mut self, listener: Arc<Listener>, mut socket: ListenSocket) {
-        listener.set_options(&socket);
-        self.unlisten(&listener.id);
+        listener.set_socket_options(&socket);
+        self.close_listener(&listener.id);
         let entry = self.listeners.vacant_entry();
         let token = Token(LISTENERS + entry.key());
         match self.poll.registry().register(&mut socket, token, Interest::READABLE) {
@@ -14,8 +14,9 @@ impl Worker {
         }
     }
 
-    /// Accepts a waiting client within the limits of the listener. Returns whether more may wait: no event announces them again.
-    pub(super) fn accept(&mut self, at: usize, now: Now) -> bool {
+    /// Accepts one waiting client within the listener's limits. Returns whether more may wait, as no new poll event will say
+    /// so.
+    pub(super) fn accept_client(&mut self, at: usize, now: Now) -> bool {
         let Some(open) = self.listeners.get_mut(at) else { return false };
         let was_paused =
             std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));
@@ -25,14 +26,15 @@ impl Worker {
         match open.socket.accept() {
             Ok((socket, peer)) => {
                 let listener = open.listener.clone();
-                self.accepted(listener, socket, peer, now);
+                self.admit_accepted_socket(listener, socket, peer, now);
                 true
             }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => false,
             // The client has closed the connection before it was accepted.
             Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => true,
             Err(error) => {
-                // Probably no descriptor is left. The next sweep tries again, as other connections may end. One log line is enough.
+                // Probably no file descriptor is left. The next sweep retries, because connections may close. Log only the
+                // first failure.
                 if !was_paused {
                     tracing::warn!(listener = %open.listener.id, %error, "cannot accept clients, trying again");
                 }
@@ -42,35 +44,44 @@ impl Worker {
         }
     }
 
-    fn accepted(&mut self, listener: Arc<Listener>, socket: Socket, peer: std::net::SocketAddr, now: Now) {
-        if let Err(cause) = listener.admit(peer.ip(), self.effects.epoch.0 / 1000) {
+    fn admit_accepted_socket(
+        &mut self,
+        listener: Arc<Listener>,
+        socket: Socket,
+        peer: std::net::SocketAddr,
+        now: Now,
+    ) {
+        if let Err(cause) = listener.admit_connection(peer.ip(), self.effects.epoch.0 / 1000) {
             tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
             return;
         }
         if let Socket::Unix(_) = socket {
-            listener.set_options(&socket);
+            listener.set_socket_options(&socket);
         }
-        let stream = match listener.stream(socket) {
+        let stream = match listener.create_stream(socket) {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(listener = %listener.id, %error, "TLS cannot begin");
-                listener.release("ssl_error");
+                listener.release_connection("ssl_error");
                 return;
             }
         };
-        self.insert(Adopted { stream, listener, peer, names: None, gateway: None, bytes: Vec::new() }, now);
+        self.insert_connection(
+            TransferredConnection { stream, listener, peer, names: None, gateway: None, bytes: Vec::new() },
+            now,
+        );
     }
 
-    pub(super) fn insert(&mut self, adopted: Adopted, now: Now) -> u32 {
-        let Adopted { mut stream, listener, peer, names, gateway, bytes } = adopted;
+    pub(super) fn insert_connection(&mut self, adopted: TransferredConnection, now: Now) -> u32 {
+        let TransferredConnection { mut stream, listener, peer, names, gateway, bytes } = adopted;
         let mut pending =
-            Box::new(PendingConnection { step: Step::Connect, deadline: now, peer, names, gateway });
-        pending.begin(&mut stream, &listener, now);
+            Box::new(PendingConnection { step: PendingStep::Connect, deadline: now, peer, names, gateway });
+        pending.begin_next_step(&mut stream, &listener, now);
         let at = self.conns.insert(Conn {
             stream,
-            partial: Partial::new(None, bytes),
+            partial: UnhandledInput::new(None, bytes),
             bulk_size: Default::default(),
-            phase: Phase::Pending(pending),
+            phase: ConnectionPhase::Pending(pending),
             version: Version::V311,
             listener,
             watched: None,
@@ -85,14 +96,14 @@ impl Worker {
             rate_limiter: None,
         }) as u32;
         self.has_deadlines = true;
-        self.effects.open(ConnId(at));
+        self.effects.reset_output(ConnId(at));
         self.pending_conns.readable.push_back(at);
         at
     }
 
-    /// Has the poll report input of a connection, and capacity for output once that has been short. A connection that moves to another
-    /// thread after its first read is never registered here, and most never have to wait for capacity.
-    pub(super) fn watch(&mut self, at: u32, now: Now) {
+    /// Registers a connection with the poll for reading, and also for writing once a write has blocked. This is done lazily:
+    /// a connection that moves to another thread after its first read is never registered here, and most writes never block.
+    pub(super) fn register_with_poll(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let wanted =
             if conn.write_blocked { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
@@ -103,7 +114,7 @@ impl Worker {
         conn.watched = Some(wanted);
         if let net::stream::Stream::Pipe(pipe) = &conn.stream {
             let own = self.effects.siblings[self.number].sender.clone();
-            return pipe.watch(move || own.send(ShardMessage::PipeReady(at)));
+            return pipe.set_ready_callback(move || own.send(ShardMessage::PipeReady(at)));
         }
         let (registry, token) = (self.poll.registry(), Token(at as usize));
         let outcome = conn.stream.socket().map(|socket| match before {
@@ -119,15 +130,15 @@ impl Worker {
     /// Reads more of the PROXY header. Returns true once it is complete, and the stream can be read.
     pub(super) fn read_proxy_header(&mut self, at: u32, now: Now) -> bool {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
-        let Phase::Pending(pending) = &mut conn.phase else { return true };
+        let ConnectionPhase::Pending(pending) = &mut conn.phase else { return true };
         match conn.stream.read_proxy_header() {
             Ok(header) => {
                 let header = header.unwrap_or_default();
                 pending.peer = header.peer.unwrap_or(pending.peer);
                 if let Some(name) = header.common_name {
-                    pending.names = Some(Arc::new(conn.listener.identity.of_common_name(&name)));
+                    pending.names = Some(Arc::new(conn.listener.identity.names_from_common_name(&name)));
                 }
-                pending.begin(&mut conn.stream, &conn.listener, now);
+                pending.begin_next_step(&mut conn.stream, &conn.listener, now);
                 true
             }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
@@ -138,19 +149,22 @@ impl Worker {
                 tracing::debug!(listener = %conn.listener.id, peer = %pending.peer, %error, "a client was refused");
                 // Port scans and health checks connect and close without a byte.
                 let closed = error.kind() == io::ErrorKind::UnexpectedEof;
-                self.remove(at, if closed { "tcp_closed" } else { Step::ProxyHeader.error_cause() });
+                self.remove_connection(
+                    at,
+                    if closed { "tcp_closed" } else { PendingStep::ProxyHeader.error_cause() },
+                );
                 false
             }
         }
     }
 
-    /// Closes a listener's socket. Clients in its backlog are accepted before, if they have sent something.
-    pub(super) fn unlisten(&mut self, id: &str) {
+    /// Closes a listener's socket. Clients in its backlog that have sent something are accepted first.
+    pub(super) fn close_listener(&mut self, id: &str) {
         let now = self.shared.clock.now();
         let own: Vec<usize> =
             self.listeners.iter().filter(|(_, l)| *l.listener.id == *id).map(|(at, _)| at).collect();
         for at in own {
-            while self.accept(at, now) {}
+            while self.accept_client(at, now) {}
             self.listeners.remove(at);
         }
     }

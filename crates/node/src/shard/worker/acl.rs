@@ -1,5 +1,5 @@
-//! ACL checks by back ends. The packet waits until the answer is there, and so do those after it; all other
-//! clients go on.
+//! ACL checks by back ends. A packet waits for the answer, and so do later packets of the same client. Other clients are not
+//! delayed.
 
 use std::sync::Arc;
 
@@ -10,44 +10,45 @@ use mqtt::Frame;
 use super::*;
 use crate::shard::message::{AclAnswers, ShardCommand};
 
-/// Wills that a shard asks about at a time after a change of the sources. All at once would crowd out the logins.
+/// Maximum concurrent ACL requests about wills after the ACL sources change. Asking about all at once would delay logins.
 const WILLS_AT_A_TIME: usize = 8;
 
-/// Connections whose wills still have the verdict of earlier sources.
+/// Connections whose wills were authorized by earlier ACL sources and must be checked again.
 #[derive(Default)]
 pub(super) struct StaleWills {
-    /// Counts the changes of the sources.
+    /// Counter that is incremented each time the ACL sources change.
     round: u32,
     waiting: Vec<u32>,
 }
 
-/// A client whose permissions back ends know.
-pub(super) struct AskedClient {
+/// The state of a client whose ACL is checked by back ends.
+pub(super) struct BackendAclClient {
     pub profile: Arc<ClientProfile>,
-    awaited: Option<Awaited>,
+    awaited: Option<AwaitedAclRequest>,
 }
 
-impl AskedClient {
-    /// Answers about a will that were asked for with the former profile are ignored from now on.
+impl BackendAclClient {
+    /// Replaces the client's profile with one for the address `peer`. Pending ACL answers about its will are then ignored.
     pub fn renew_profile(&mut self, peer: std::net::SocketAddr) {
         self.profile = Arc::new(ClientProfile { peer, ..(*self.profile).clone() });
     }
 }
 
-/// A request that a packet waits for.
-struct Awaited {
+/// An ACL request that a packet waits for.
+struct AwaitedAclRequest {
     query: u64,
-    /// The packet is a message of QoS 1 or 2. It must not be acknowledged and dropped only because a back end has failed.
+    /// True if the packet is a QoS 1 or 2 PUBLISH, which must not be acknowledged and dropped just because a back end has
+    /// failed.
     is_message: bool,
 }
 
 impl Worker {
-    /// Remembers a client that has logged in.
+    /// Stores the profile of a client that has logged in, for later ACL requests.
     pub(super) fn remember_profile(&mut self, at: u32, profile: Arc<ClientProfile>) {
-        self.asked_clients.insert(at, AskedClient { profile, awaited: None });
+        self.asked_clients.insert(at, BackendAclClient { profile, awaited: None });
     }
 
-    /// Returns whether a packet has to wait for back ends, and asks them.
+    /// Returns whether a packet has to wait for ACL back ends, and sends them the request if needed.
     pub(super) fn awaits_acl(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         if self.asked_clients.get(&at).is_some_and(|client| client.awaited.is_some()) {
             return true;
@@ -56,7 +57,7 @@ impl Worker {
         let wanted = match &packet {
             Ok(packet) => self.shard.missing_verdicts(ConnId(at), packet, now),
             Err(_) => {
-                let Some(control) = self.control_in(at, frame) else { return false };
+                let Some(control) = self.decode_gateway_control(at, frame) else { return false };
                 self.shard.missing_verdicts_of_control(ConnId(at), &control, now)
             }
         };
@@ -67,9 +68,10 @@ impl Worker {
             matches!(&packet, Ok(Packet::Publish(publish)) if publish.qos > mqtt::QoS::AtMostOnce);
         let query = self.request_acl(at, wanted);
         if let Some(client) = self.asked_clients.get_mut(&at) {
-            client.awaited = query.map(|query| Awaited { query, is_message });
+            client.awaited = query.map(|query| AwaitedAclRequest { query, is_message });
         }
-        // A review may follow. A successor that waited only for that would still cut off the message.
+        // A hook review may follow the ACL check. A new connection of this client must wait from now on, or it would cut off
+        // the message.
         if frame.kind == kind::PUBLISH && self.effects.observers.selection.has(broker::EventKind::Publishing)
         {
             self.effects.reviews.conns.entry(at).or_default();
@@ -77,9 +79,9 @@ impl Worker {
         true
     }
 
-    /// Asks back ends. Returns the number of the request.
+    /// Sends an ACL request to the back ends. Returns the id of the request.
     fn request_acl(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<u64> {
-        let asked = self.acl_request(at, wanted)?;
+        let asked = self.build_acl_request(at, wanted)?;
         self.login_checks += 1;
         let (query, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
         let done = move |answers| {
@@ -90,23 +92,23 @@ impl Worker {
         Some(query)
     }
 
-    /// Takes the answers of back ends, and reads the packet again that has waited for them.
-    pub(super) fn acl_answered(&mut self, answered: AclAnswers, now: Now) {
+    /// Handles the answers of ACL back ends, and reads again the packet that has waited for them.
+    pub(super) fn handle_acl_answers(&mut self, answered: AclAnswers, now: Now) {
         let AclAnswers { connection: at, query, answers } = answered;
-        // The connection may be another one by now.
+        // The slot may belong to another connection by now.
         let Some(client) = self.asked_clients.get_mut(&at) else { return };
         let Some(awaited) = client.awaited.take_if(|awaited| awaited.query == query) else { return };
         if awaited.is_message && answers.iter().any(|answer| !answer.may_be_cached) {
-            // The client sends its message again when it is back.
-            self.shard.malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
+            // A back end has failed, so disconnect the client. It sends the message again when it reconnects.
+            self.shard.close_malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;
         }
-        self.shard.note_verdicts(ConnId(at), answers);
+        self.shard.store_verdicts(ConnId(at), answers);
         self.end_acl_wait(at, now);
     }
 
-    /// Takes the sources that are in force now. No answer of the old ones counts for a later packet.
-    pub(super) fn renew_sources(&mut self) {
+    /// Switches to the current authentication and ACL sources. Answers of the old sources are not used for later packets.
+    pub(super) fn reload_access_sources(&mut self) {
         self.sources = self.shared.access_control.sources();
         self.shard.set_access(Box::new(Authorizer(self.sources.clone())));
         let open: Vec<u32> =
@@ -121,20 +123,21 @@ impl Worker {
         }
         let waiting = if self.sources.has_remote_acl() { open } else { Vec::new() };
         self.stale_wills = StaleWills { round: self.stale_wills.round.wrapping_add(1), waiting };
-        (0..WILLS_AT_A_TIME).for_each(|_| self.ask_about_next_will());
+        (0..WILLS_AT_A_TIME).for_each(|_| self.request_next_will_acl());
     }
 
-    /// Checks the subscriptions of some clients, and those of the next ones in the next turn.
+    /// Checks the subscriptions of some clients against the ACL, and schedules the remaining clients for the next loop
+    /// iteration.
     pub(super) fn recheck_acl(&mut self, now: Now) {
-        if self.shard.recheck(now, &mut self.effects) {
+        if self.shard.recheck_subscriptions(now, &mut self.effects) {
             self.effects.siblings[self.number].tell(ShardCommand::RecheckAcl);
         }
     }
 
-    fn ask_about_next_will(&mut self) {
+    fn request_next_will_acl(&mut self) {
         while let Some(at) = self.stale_wills.waiting.pop() {
             let wanted = Some(self.shard.operations_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
-            let Some(query) = wanted.and_then(|wanted| self.acl_request(at, wanted)) else { continue };
+            let Some(query) = wanted.and_then(|wanted| self.build_acl_request(at, wanted)) else { continue };
             let (round, client) = (self.stale_wills.round, query.client.clone());
             let home = self.effects.siblings[self.number].clone();
             let done = move |answers| {
@@ -144,8 +147,8 @@ impl Worker {
         }
     }
 
-    /// Takes the answers about a will. If a back end has failed, the will keeps its verdict.
-    pub(super) fn will_answered(
+    /// Handles the ACL answers about a will. If a back end has failed, the will keeps its previous result.
+    pub(super) fn handle_will_acl_answers(
         &mut self,
         at: u32,
         round: u32,
@@ -161,17 +164,17 @@ impl Worker {
             self.shard
                 .set_will_verdict(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
         }
-        self.ask_about_next_will();
+        self.request_next_will_acl();
     }
 
-    /// Makes a request. A client that has connected before the back end was loaded gets its profile now.
-    fn acl_request(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<AclRequest> {
+    /// Builds an ACL request. Creates the client's profile if the client connected before the back end was loaded.
+    fn build_acl_request(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<AclRequest> {
         let listener = &self.conns.get(at as usize)?.listener;
         let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
         if !self.asked_clients.contains_key(&at) {
             let client = self.shard.client_info_at(ConnId(at))?;
             let mountpoint = Some(client.mountpoint).filter(|mount| !mount.is_empty());
-            let id = self.shard.client_at(ConnId(at))?.client_id.to_owned();
+            let id = self.shard.client_identity_at(ConnId(at))?.client_id.to_owned();
             let names = ClientProfile::new(id, client.username, client.peer);
             self.remember_profile(
                 at,
@@ -191,11 +194,11 @@ impl Worker {
             let is_lost = self.end_review_wait(at);
             self.read_after_wait(at, is_lost, now);
         } else {
-            self.read_again(at);
+            self.queue_deferred_input(at);
         }
     }
 
-    pub(super) fn read_again(&mut self, at: u32) {
+    pub(super) fn queue_deferred_input(&mut self, at: u32) {
         if let Some(conn) = self.conns.get_mut(at as usize) {
             conn.input_deferred = true;
             if !std::mem::replace(&mut conn.in_read_queue, true) {

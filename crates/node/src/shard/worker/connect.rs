@@ -2,22 +2,23 @@
 
 use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 use broker::{ConnInfo, Endpoint, EventKind};
-use mqtt::session::{ClientCapabilities, redirect};
+use mqtt::session::{ClientCapabilities, redirect_client};
 
 use super::super::authentication;
 use super::super::connect_packet::{self, Admitted};
 use super::*;
 use crate::control::message::RecordCommand;
-use crate::shard::history::What;
+use crate::shard::history::PastEventKind;
 
 impl Worker {
-    /// Decodes the packet that a pending connection waits for. Returns its length; 0 if the bytes wait or the connection has ended.
+    /// Decodes the packet that a pending connection waits for. Returns its length; 0 if nothing was consumed or the
+    /// connection ended.
     pub(super) fn read_pending(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let conn = &mut self.conns[at as usize];
         let bytes_max = conn.pending_bytes_max();
         let read = match conn.pending().map(|pending| &pending.step) {
-            Some(Step::Connect) => self.read_connect(at, bytes, now),
-            Some(Step::Auth(..)) => self.read_auth(at, bytes, now),
+            Some(PendingStep::Connect) => self.read_connect(at, bytes, now),
+            Some(PendingStep::Auth(..)) => self.read_auth(at, bytes, now),
             _ => return 0,
         };
         if let Some((login, length)) = read {
@@ -25,25 +26,25 @@ impl Worker {
             return length;
         }
         if bytes.len() > bytes_max && !self.conns[at as usize].is_closing() {
-            self.remove(at, "frame_too_large");
+            self.remove_connection(at, "frame_too_large");
         }
         0
     }
 
     fn read_connect(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<(Box<Login>, usize)> {
-        let Conn { phase: Phase::Pending(pending), listener, .. } = &self.conns[at as usize] else {
+        let Conn { phase: ConnectionPhase::Pending(pending), listener, .. } = &self.conns[at as usize] else {
             return None;
         };
         let out = &mut self.effects.output(ConnId(at)).out;
-        match connect_packet::read(bytes, pending, listener, self.number, &self.shared, out) {
+        match connect_packet::read_connect_packet(bytes, pending, listener, self.number, &self.shared, out) {
             Ok(login) => {
                 let length = login.as_ref()?.bytes;
                 Some((login?, length))
             }
             Err(reason) => {
-                disconnects::refused_before_login(pending.peer, &listener.id, bytes, reason);
+                disconnects::log_invalid_connect(pending.peer, &listener.id, bytes, reason);
                 self.report_connect(at, bytes, None);
-                self.report_unusable(at, bytes, reason);
+                self.report_invalid_connect(at, bytes, reason);
                 self.close_refused(at, reason, now);
                 None
             }
@@ -52,61 +53,71 @@ impl Worker {
 
     fn read_auth(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<(Box<Login>, usize)> {
         let conn = &mut self.conns[at as usize];
-        let limit = connect_packet::length_max(&conn.listener);
+        let limit = connect_packet::connect_length_max(&conn.listener);
         let step = &mut conn.pending()?.step;
-        let Step::Auth(login, exchange) = step else { return None };
-        let verified = authentication::verify(&login.packet(), exchange, bytes, limit).transpose()?;
+        let PendingStep::Auth(login, exchange) = step else { return None };
+        let verified =
+            authentication::verify_challenge_response(&login.effective_connect(), exchange, bytes, limit)
+                .transpose()?;
         let username = std::mem::take(&mut exchange.username);
         let mut login = step.take_login_if(|_| true)?;
-        let (proof, length) = verified.map_err(|reason| self.deny(at, &login, reason, now)).ok()?;
+        let (proof, length) = verified.map_err(|reason| self.deny_login(at, &login, reason, now)).ok()?;
         (login.username, login.proof) = (Some(username), Some(proof.into()));
         Some((login, length))
     }
 
     pub(super) fn queue_login(&mut self, at: u32, login: Box<Login>) {
         if let Some(pending) = self.conns[at as usize].pending() {
-            pending.step = Step::Queued(login);
+            pending.step = PendingStep::Queued(login);
             self.pending_conns.logins.push_back(at);
         }
     }
 
-    /// Takes a queued login to its next wait, or to its end.
+    /// Continues a queued login until it has to wait again or is finished.
     pub(super) fn advance_login(&mut self, at: u32, now: Now) {
-        // The connection may have been on another thread while the settings changed.
+        // Apply the current settings first: the connection may have been on another thread while they changed.
         self.renew_connection(at, now);
-        if !self.effects.reviews.conns.is_empty() && self.awaits_predecessor(at, now) {
+        if !self.effects.reviews.conns.is_empty() && self.awaits_previous_connection(at, now) {
             return;
         }
         if self.effects.observers.selection.has(EventKind::Connecting) {
             self.report_connecting(at);
         }
         // The slot may belong to another connection by now.
-        let Some(Conn { phase: Phase::Pending(pending), listener, .. }) = self.conns.get_mut(at as usize)
+        let Some(Conn { phase: ConnectionPhase::Pending(pending), listener, .. }) =
+            self.conns.get_mut(at as usize)
         else {
             return;
         };
-        let Some(mut login) = pending.step.take_login_if(|step| matches!(step, Step::Queued(_))) else {
+        let Some(mut login) = pending.step.take_login_if(|step| matches!(step, PendingStep::Queued(_)))
+        else {
             return;
         };
         if login.home != self.number {
-            return self.move_home(at, login);
+            return self.move_to_home_shard(at, login);
         }
-        if login.proof.is_none() && authentication::method(&login.connect.view().properties).is_some() {
+        if login.proof.is_none()
+            && authentication::authentication_method(&login.connect.as_connect().properties).is_some()
+        {
             let out = self.effects.out(ConnId(at));
-            return match authentication::challenge(&login.packet(), &self.shared.access_control, out) {
-                Ok(exchange) => pending.step = Step::Auth(login, Box::new(exchange)),
-                Err(reason) => self.deny(at, &login, reason, now),
+            return match authentication::send_challenge(
+                &login.effective_connect(),
+                &self.shared.access_control,
+                out,
+            ) {
+                Ok(exchange) => pending.step = PendingStep::Auth(login, Box::new(exchange)),
+                Err(reason) => self.deny_login(at, &login, reason, now),
             };
         }
-        match connect_packet::admit(&mut login, pending, listener, &self.sources, &self.shared) {
+        match connect_packet::admit_client(&mut login, pending, listener, &self.sources, &self.shared) {
             Ok(Admitted::Now(info, profile)) => self.log_in(at, &login, info, profile, now),
             Ok(Admitted::Later(check)) => self.start_login_check(at, login, check, now),
-            Err(reason) => self.deny(at, &login, reason, now),
+            Err(reason) => self.deny_login(at, &login, reason, now),
         }
     }
 
-    /// Gives an admitted client its session, and handles the packets behind its CONNECT. A client that reconnects too often is
-    /// refused instead.
+    /// Gives an admitted client its session, and handles the packets that follow its CONNECT. A client that reconnects too
+    /// often is refused instead.
     fn log_in(
         &mut self,
         at: u32,
@@ -115,42 +126,49 @@ impl Worker {
         profile: Option<Arc<ClientProfile>>,
         now: Now,
     ) {
-        let connect = login.packet();
+        let connect = login.effective_connect();
         self.report_login(at, login, &info.client_id);
         if let Some(policy) = self.conns[at as usize].listener.flapping
             && self.is_flapping(&info, connect.clean_start, policy, now)
         {
             self.ban_flapping(&info.client_id, policy);
-            self.effects.remember(&info.client_id, What::Refused(Reason::Banned), info.peer);
-            return self.refuse(at, login, &info.client_id, Reason::Banned, now);
+            self.effects.record_client_history(
+                &info.client_id,
+                PastEventKind::Refused(Reason::Banned),
+                info.peer,
+            );
+            return self.send_connack_refusal(at, login, &info.client_id, Reason::Banned, now);
         }
         let conn = &mut self.conns[at as usize];
-        for kind in conn.listener.weak_tls.due(conn.stream.weaknesses(), self.effects.epoch.0) {
+        for kind in
+            conn.listener.weak_tls.take_due_warnings(conn.stream.tls_weaknesses(), self.effects.epoch.0)
+        {
             let (clientid, peer) = (&*info.client_id, info.peer);
             tracing::warn!(clientid, %peer, kind, "a client's TLS is out of date");
         }
         if self.effects.observers.selection.has(EventKind::Connecting) && info.listener.gateway.is_none() {
             info.listener = Arc::new(Endpoint { address: conn.local_address(), ..(*info.listener).clone() });
         }
-        conn.phase = Phase::Open;
-        conn.stream.logged_in();
+        conn.phase = ConnectionPhase::Open;
+        conn.stream.mark_authenticated();
         conn.version = connect.version;
         conn.rate_limiter = RateLimiter::new(&conn.listener.rate_limits);
         self.effects.output(ConnId(at)).quota = PublishQuota::new(&conn.listener.rate_limits);
-        if let Some(mechanism) = authentication::method(&connect.properties)
+        if let Some(mechanism) = authentication::authentication_method(&connect.properties)
             .and_then(Mechanism::parse)
             .filter(|_| info.proof.is_some())
         {
             let username = connect.username.unwrap_or_default().to_owned();
             let capabilities = ClientCapabilities::from(&connect);
-            let client = Authenticated { mechanism, username, capabilities, exchange: None };
+            let client = EnhancedAuthState { mechanism, username, capabilities, exchange: None };
             self.authenticated.insert(at, client);
         }
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
         let awaited = self.shard.awaited_changes();
         self.shard.connect(ConnId(at), &connect, info, now, &mut self.effects);
         if self.shard.awaited_changes() != awaited {
-            // A clean start has ended a stored session, which must not come back.
+            // A clean start has deleted a stored session. Hold the CONNACK until that is on disk, so that the session cannot
+            // return.
             self.effects.hold_until_stored(ConnId(at));
         }
         if let Some(profile) = profile {
@@ -162,8 +180,8 @@ impl Worker {
         self.process_partial(at, now);
     }
 
-    /// A login that may be refused for the owner of its client id counts only when it has passed. Otherwise a stranger could have the
-    /// owner banned.
+    /// Counts a login and returns whether the client is flapping. A login that still needs the check of the client id's
+    /// owner counts only after passing it. Otherwise another user could get the owner banned.
     fn is_flapping(
         &mut self,
         info: &ConnInfo,
@@ -171,23 +189,24 @@ impl Worker {
         policy: FlappingPolicy,
         now: Now,
     ) -> bool {
-        self.shard.take_checked_logins().iter().for_each(|id| self.flapping.adjust(id, 1));
-        let is_too_often = self.flapping.is_too_often(&info.client_id, policy, now);
-        if self.shard.checks_owner(info, is_clean_start) {
-            self.flapping.adjust(&info.client_id, -1);
+        self.shard.take_checked_logins().iter().for_each(|id| self.flapping.adjust_count(id, 1));
+        let is_too_often = self.flapping.count_connect_and_check(&info.client_id, policy, now);
+        if self.shard.needs_owner_check(info, is_clean_start) {
+            self.flapping.adjust_count(&info.client_id, -1);
         }
         is_too_often
     }
 
-    /// Refuses, counts and logs a client that may not log in. A failed login is a warning, as it can be an attack or a device that somebody
-    /// misses. Bans and a shortage of memory are known already.
-    fn deny(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
+    /// Refuses, counts and logs a client that may not log in. Failed authentication is a warning, because it may be an
+    /// attack or a misconfigured device. Bans and memory shortage are already reported elsewhere.
+    fn deny_login(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
-        let (client_id, username) = (&login.client_id, login.packet().username.unwrap_or("undefined"));
+        let (client_id, username) =
+            (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
         self.report_login(at, login, client_id);
-        self.refuse(at, login, client_id, reason, now);
-        self.shard.was_denied(reason);
-        self.effects.remember(client_id, What::Refused(reason), peer);
+        self.send_connack_refusal(at, login, client_id, reason, now);
+        self.shard.count_denied_connect(reason);
+        self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
         if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized) {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), "a login failed");
         } else {
@@ -195,10 +214,10 @@ impl Worker {
         }
     }
 
-    /// Starts a login check that takes time. [`Worker::login_checked`] gets its answer.
+    /// Starts a slow login check on another thread. [`Worker::resume_checked_login`] gets its answer.
     fn start_login_check(&mut self, at: u32, login: Box<Login>, check: SlowCheck, now: Now) {
         self.login_checks += 1;
-        let of_back_end = check.is_asked().then(|| self.shared.access_control.back_end_time_limit());
+        let of_back_end = check.queries_back_end().then(|| self.shared.access_control.back_end_time_limit());
         let limit = CHECK_LIMIT_MS + of_back_end.unwrap_or_default().as_millis() as u64;
         let (id, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
         let done = move |answer| {
@@ -209,18 +228,22 @@ impl Worker {
         let Some(pending) = conn.pending() else { return };
         let (peer, is_wanted) = (pending.peer, Arc::new(()));
         if self.shared.access_control.start_check(check, peer.ip(), Arc::downgrade(&is_wanted), done) {
-            pending.step = Step::Check { login, id, _cancels_on_drop: is_wanted };
-            // The time limit for the client's CONNECT no longer applies: the node is taking the time now.
+            pending.step = PendingStep::Check { login, id, _cancels_on_drop: is_wanted };
+            // Replace the CONNECT deadline: the client has sent its CONNECT, and now waits for the node.
             pending.deadline = now.plus(limit);
         } else {
-            disconnects::ended_before_login(peer, &listener.id, "too many passwords wait to be compared");
-            self.refuse(at, &login, &login.client_id, Reason::ServerBusy, now);
+            disconnects::log_closed_before_login(
+                peer,
+                &listener.id,
+                "too many passwords wait to be compared",
+            );
+            self.send_connack_refusal(at, &login, &login.client_id, Reason::ServerBusy, now);
         }
     }
 
     /// Queues a login again, with the answer of its check if it has waited for one.
-    pub(super) fn login_checked(&mut self, at: u32, check: u64, answer: Option<SlowAnswer>) {
-        let is_awaited = |step: &Step| matches!(step, Step::Check { id, .. } if *id == check);
+    pub(super) fn resume_checked_login(&mut self, at: u32, check: u64, answer: Option<SlowAnswer>) {
+        let is_awaited = |step: &PendingStep| matches!(step, PendingStep::Check { id, .. } if *id == check);
         if let Some(conn) = self.conns.get_mut(at as usize)
             && let Some(mut login) = conn.pending().and_then(|pending| pending.step.take_login_if(is_awaited))
         {
@@ -235,17 +258,22 @@ impl Worker {
     fn report_login(&mut self, at: u32, login: &Login, client_id: &str) {
         if self.effects.observers.watch_input || self.effects.observers.watch_output {
             let mut bytes = Vec::new();
-            login.connect.view().encode(&mut bytes);
+            login.connect.as_connect().encode(&mut bytes);
             self.report_connect(at, &bytes, Some(client_id));
         }
     }
 
-    /// Answers with a refusal. The client id may have moved out of `login`.
-    fn refuse(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
-        self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.packet() }, reason);
+    /// Refuses a login with a CONNACK. `client_id` is a separate argument, because it may have been moved out of `login`.
+    fn send_connack_refusal(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
+        self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.effective_connect() }, reason);
         let reference =
             self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
-        redirect(&login.packet(), reason, reference.as_deref(), self.effects.out(ConnId(at)));
+        redirect_client(
+            &login.effective_connect(),
+            reason,
+            reference.as_deref(),
+            self.effects.out(ConnId(at)),
+        );
         self.close_refused(at, reason, now);
     }
 
@@ -253,9 +281,9 @@ impl Worker {
     fn close_refused(&mut self, at: u32, reason: Reason, now: Now) {
         let conn = &mut self.conns[at as usize];
         self.effects.traffic.turned_away += u64::from(reason == Reason::ServerBusy);
-        conn.partial = Partial::default();
+        conn.partial = UnhandledInput::default();
         self.effects.refuse(ConnId(at), reason);
-        conn.phase = Conn::closing(now.plus(LINGER_MS));
+        conn.phase = Conn::closing_phase(now.plus(LINGER_MS));
         self.has_deadlines = true;
     }
 

@@ -1,4 +1,4 @@
-//! The requests of gateways among the packets of their clients (ADR 0055).
+//! Handles the control requests that gateways send between the MQTT packets of their clients (ADR 0055).
 
 use broker::ConnId;
 use mqtt::gateway::{CONTROL, Control};
@@ -7,14 +7,15 @@ use mqtt::{Frame, Now};
 use super::Worker;
 
 impl Worker {
-    /// Returns the request in a frame; `None` if there is none, or the connection is not of a gateway.
+    /// Decodes the gateway control request in a frame; `None` if there is none, or the connection does not belong to a
+    /// gateway.
     #[cold]
-    pub(super) fn control_in<'a>(&self, at: u32, frame: &Frame<'a>) -> Option<Control<'a>> {
+    pub(super) fn decode_gateway_control<'a>(&self, at: u32, frame: &Frame<'a>) -> Option<Control<'a>> {
         self.conns[at as usize].gateway().filter(|_| frame.kind == CONTROL)?;
         Control::decode(frame.body).ok()
     }
 
-    pub(super) fn handle_control(&mut self, at: u32, control: Control<'_>, now: Now) {
+    pub(super) fn handle_gateway_control(&mut self, at: u32, control: Control<'_>, now: Now) {
         if let Some(client) = self.asked_clients.get_mut(&at) {
             match control {
                 Control::Moved(peer) if peer.ip() != client.profile.peer.ip() => client.renew_profile(peer),
@@ -22,10 +23,10 @@ impl Worker {
                 _ => {}
             }
         }
-        self.shard.control(ConnId(at), control, now, &mut self.effects);
+        self.shard.handle_gateway_control(ConnId(at), control, now, &mut self.effects);
         if let Control::Moved(_) = control
             && self.conns[at as usize].listener.zone.enable_ban
-            && self.shard.client_at(ConnId(at)).is_some_and(|client| self.sources.is_banned(&client))
+            && self.shard.client_identity_at(ConnId(at)).is_some_and(|client| self.sources.is_banned(&client))
             && let Some(client) = self.shard.client_info_at(ConnId(at))
         {
             self.shard.kick(&client.client_id, now, &mut self.effects);

@@ -1,34 +1,34 @@
-//! Input of clients: read, cut into packets and handed to the machine, one connection after the other.
+//! Client input: the worker reads it, splits it into packets and passes them to the broker, one connection at a time.
 
 use std::borrow::Cow;
 use std::collections::binary_heap::PeekMut;
 
 use mqtt::session::packet_bytes_max;
-use mqtt::{Frame, FrameError, frame_of};
+use mqtt::{Frame, FrameError, frame_for_version};
 
 use super::super::ring::{BATCH_MAX, BATCH_MIN};
 use super::batches::SLOT_BYTES;
 use super::*;
 use crate::shard::observers::Observers;
 
-/// Milliseconds for the packets of one connection before the others have their turn.
+/// Maximum time in milliseconds for handling the packets of one connection before other connections are served.
 const TURN_MS: u64 = 50;
-/// Pause of a connection that has used that time. The others get a whole turn meanwhile, with their output.
+/// Pause of a connection that has used up [`TURN_MS`]. Meanwhile the other connections are read and written once.
 const TURN_PAUSE_MS: u64 = 2;
-/// Packets, and deliveries of messages, after which the clock is read again.
+/// The clock is read again after this many packets, or after `DELIVERIES_PER_CLOCK_READ` message deliveries.
 const PACKETS_PER_CLOCK_READ: u32 = 8;
 const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
-/// Bytes of output, without large payloads, above which a client's packets wait. They are answers, as messages stop at half of
-/// it: a client that sends requests and never reads must not fill the memory.
+/// Unsent output in bytes (without large payloads) above which a client is not read. Deliveries stop at half this limit, so
+/// the rest are responses: a client that sends requests and never reads must not fill the memory.
 const UNREAD_MAX: usize = 2 << 20;
-/// Pause of a connection if there is no capacity for its message or for the answers to it.
+/// Pause of a connection when there is no queue capacity for its message or for the responses to it.
 const FULL_PAUSE_MS: u64 = 50;
-/// Pause of a connection whose message meets a full lane. The fastest network needs longer to empty the lane.
+/// Pause of a publisher when the send queue (lane) to a peer is full. Even the fastest network needs longer to drain it.
 const FULL_LANE_PAUSE_MS: u64 = 10;
 
 /// The next step with the input of a connection.
-pub(super) enum Next<'a> {
-    Handle(Accepted<'a>),
+pub(super) enum NextPacket<'a> {
+    Handle(AcceptedPacket<'a>),
     /// The input waits: the packet is incomplete, or the connection is paused.
     Wait,
     /// The connection has ended. Its input is discarded.
@@ -36,16 +36,16 @@ pub(super) enum Next<'a> {
 }
 
 /// A packet that can be handled now.
-pub(super) struct Accepted<'a> {
+pub(super) struct AcceptedPacket<'a> {
     pub(super) frame: Frame<'a>,
     pub(super) version: Version,
-    /// The packet exceeds a rate limit: nothing more is read until then.
+    /// Set if the packet exceeds a rate limit: the connection is not read until this time.
     paused_until: Option<Now>,
-    /// Whether the machine must take this packet alone, and not those that follow it.
+    /// Whether the broker must handle only this packet, instead of batching it with the packets that follow.
     is_single: bool,
 }
 
-/// The share of a turn that one connection has.
+/// The processing time that one connection may use in one event loop iteration.
 struct TimeSlice {
     began: Now,
     packets: u32,
@@ -55,7 +55,12 @@ struct TimeSlice {
 
 impl TimeSlice {
     /// Counts a packet. Returns true if the slice is used up. The work of observers, such as rules, may take any time.
-    fn ends(&mut self, deliveries: u64, observers: &Observers, clock: &platform::Clock) -> bool {
+    fn count_packet_and_check_end(
+        &mut self,
+        deliveries: u64,
+        observers: &Observers,
+        clock: &platform::Clock,
+    ) -> bool {
         self.packets += 1;
         let reads_clock = observers.has_events
             || self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
@@ -68,7 +73,7 @@ impl TimeSlice {
 }
 
 impl Worker {
-    /// Reads from the connected clients in the read queue. Returns whether some have more.
+    /// Reads from the connected clients in the read queue. Returns whether any connection has more input.
     pub(super) fn read_queued(&mut self, now: Now) -> bool {
         let mut queue = std::mem::take(&mut self.read_queue);
         let may_batch = self.ring.is_open() && queue.len() >= BATCH_MIN;
@@ -88,7 +93,7 @@ impl Worker {
             }
             rest = &rest[batch.max(1)..];
         }
-        // Connections with more input are in the new queue. If there are none, the old one keeps its allocation.
+        // Connections with more input are in the new queue. If the new queue is empty, reuse the old queue's allocation.
         queue.clear();
         if self.read_queue.is_empty() {
             self.read_queue = queue;
@@ -103,7 +108,7 @@ impl Worker {
         }
     }
 
-    /// The start of a packet from the last read is copied before the new bytes, which costs less than copying those behind it.
+    /// Reads up to `most` bytes. A short incomplete packet is copied in front of them, which is cheaper than appending.
     pub(super) fn read_up_to(&mut self, at: u32, most: usize, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let mut buffer = std::mem::take(&mut self.read_buffer);
@@ -115,24 +120,29 @@ impl Worker {
         if is_prefix && matches!(outcome, Ok(1..)) {
             buffer[..prefix].copy_from_slice(&conn.partial.take().1);
         }
-        if let Some(count) = self.count_of_read(at, outcome, now) {
-            self.note_read(at, count, most);
-            self.received(at, &buffer[..prefix + count], now);
+        if let Some(count) = self.handle_read_result(at, outcome, now) {
+            self.record_read(at, count, most);
+            self.handle_received_bytes(at, &buffer[..prefix + count], now);
         }
         self.read_buffer = buffer;
     }
 
-    /// Returns the number of bytes of a read that has brought some, and handles every other outcome.
+    /// Returns the number of bytes if the read returned data. Otherwise handles the end of the stream or the error.
     #[inline]
-    pub(super) fn count_of_read(&mut self, at: u32, outcome: io::Result<usize>, now: Now) -> Option<usize> {
+    pub(super) fn handle_read_result(
+        &mut self,
+        at: u32,
+        outcome: io::Result<usize>,
+        now: Now,
+    ) -> Option<usize> {
         let conn = self.conns.get_mut(at as usize)?;
-        // A read of TLS may have to send a part of the handshake, which small devices take in pieces.
+        // A TLS read may have to send handshake data, which small devices accept only in pieces.
         let has_unsent = conn.stream.has_unsent();
         conn.write_blocked |= has_unsent;
         match &outcome {
             Ok(0) => {
                 conn.in_read_queue = false;
-                self.connection_lost(at, now);
+                self.handle_connection_lost(at, now);
             }
             Ok(_) => {}
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => conn.in_read_queue = false,
@@ -142,20 +152,20 @@ impl Worker {
             }
             Err(error) => {
                 conn.in_read_queue = false;
-                self.read_failed(at, error, now);
+                self.handle_read_error(at, error, now);
             }
         }
         if has_unsent {
-            self.watch(at, now);
+            self.register_with_poll(at, now);
         }
         outcome.ok().filter(|count| *count > 0)
     }
 
-    /// Counts a read that had capacity for so many bytes, and queues the connection again if it may have more.
+    /// Records a read of `count` bytes into a buffer of `capacity` bytes. Requeues the connection if it may have more input.
     #[inline]
-    pub(super) fn note_read(&mut self, at: u32, count: usize, capacity: usize) {
+    pub(super) fn record_read(&mut self, at: u32, count: usize, capacity: usize) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let may_have_more = count == capacity || conn.stream.may_hold_more();
+        let may_have_more = count == capacity || conn.stream.may_have_buffered_input();
         conn.all_input_read = conn.read_closed && !may_have_more;
         conn.in_read_queue = conn.read_closed || may_have_more;
         if conn.in_read_queue {
@@ -172,13 +182,15 @@ impl Worker {
         let pause = self.effects.output(ConnId(at)).pause;
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
         if pause == InputPause::Eased {
-            self.effects.output(ConnId(at)).pause = InputPause::Except(broker::Passing::MessagesAndPings);
+            self.effects.output(ConnId(at)).pause =
+                InputPause::Except(broker::AllowedPackets::MessagesAndPings);
         }
         let stays_deferred = is_held || !matches!(pause, InputPause::None | InputPause::Eased);
         let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
-        let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, Step::Check { .. }));
+        let awaits_check =
+            conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
-            // The machine, or the answer of the check, ends the pause.
+            // The broker, or the result of the authentication check, ends the pause.
             conn.in_read_queue = false;
             conn.input_deferred = true;
             return false;
@@ -200,35 +212,38 @@ impl Worker {
             return false;
         }
         let Some(pending) = conn.pending() else { return true };
-        if let Step::Queued(_) = pending.step {
-            // Its input may be complete. A read would find the end of the stream and drop the connection before the login.
+        if let PendingStep::Queued(_) = pending.step {
+            // The client may have closed already. A read would find the end of the stream and drop it before the login.
             self.read_queue.push(at);
             return false;
         }
-        let is_past_proxy = !matches!(pending.step, Step::ProxyHeader) || self.read_proxy_header(at, now);
+        let is_past_proxy =
+            !matches!(pending.step, PendingStep::ProxyHeader) || self.read_proxy_header(at, now);
         is_past_proxy && !self.hand_off_handshake(at)
     }
 
     /// Handles the error of a read that ends the connection.
-    pub(super) fn read_failed(&mut self, at: u32, error: &io::Error, now: Now) {
+    pub(super) fn handle_read_error(&mut self, at: u32, error: &io::Error, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let Phase::Pending(pending) = &conn.phase else { return self.connection_lost(at, now) };
-        if matches!(pending.step, Step::Tls) {
+        let ConnectionPhase::Pending(pending) = &conn.phase else {
+            return self.handle_connection_lost(at, now);
+        };
+        if matches!(pending.step, PendingStep::Tls) {
             self.effects.traffic.tls_failures += 1;
-            disconnects::handshake_failed(pending.peer, &conn.listener.id, error);
+            disconnects::log_handshake_failure(pending.peer, &conn.listener.id, error);
         }
         if error.kind() == io::ErrorKind::ConnectionRefused {
             // A plain HTTP request has been answered. The rest of it is read, as the kernel discards the answer if a socket is
             // closed with unread input.
-            disconnects::ended_before_login(pending.peer, &conn.listener.id, &error.to_string());
-            conn.phase = Conn::closing(now.plus(LINGER_MS));
+            disconnects::log_closed_before_login(pending.peer, &conn.listener.id, &error.to_string());
+            conn.phase = Conn::closing_phase(now.plus(LINGER_MS));
             conn.in_read_queue = true;
             self.read_queue.push(at);
             self.has_deadlines = true;
-            self.effects.close(ConnId(at), Cause::Lost);
+            self.effects.close(ConnId(at), ConnectionEndCause::Lost);
         } else {
             let cause = pending.step.error_cause();
-            self.remove(at, cause);
+            self.remove_connection(at, cause);
         }
     }
 
@@ -248,10 +263,10 @@ impl Worker {
                 conn.in_read_queue = true;
                 self.read_queue.push(at);
             }
-            Ok(0) | Err(_) if conn.partial.is_empty() => self.remove(at, "tcp_closed"),
+            Ok(0) | Err(_) if conn.partial.is_empty() => self.remove_connection(at, "tcp_closed"),
             Ok(0) | Err(_) => {}
             Ok(count) => {
-                conn.keep(&self.read_buffer[..count]);
+                conn.buffer_partial_input(&self.read_buffer[..count]);
                 conn.in_read_queue = true;
                 self.read_queue.push(at);
             }
@@ -259,79 +274,82 @@ impl Worker {
     }
 
     /// Handles bytes that were read. Complete packets are decoded in place, the rest is kept.
-    pub(super) fn received(&mut self, at: u32, bytes: &[u8], now: Now) {
+    pub(super) fn handle_received_bytes(&mut self, at: u32, bytes: &[u8], now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        if let Phase::Closing { bytes_left, .. } = &mut conn.phase {
+        if let ConnectionPhase::Closing { bytes_left, .. } = &mut conn.phase {
             *bytes_left = bytes_left.saturating_sub(bytes.len() as u32);
             if *bytes_left == 0 {
-                self.remove(at, "closing");
+                self.remove_connection(at, "closing");
             }
             return;
         }
         if conn.is_open() {
             let first = bytes.first().filter(|_| conn.partial.is_empty());
-            self.coalescing.hear(&mut conn.activity, first.map_or(0, |first| *first));
+            self.coalescing.record_read(&mut conn.activity, first.map_or(0, |first| *first));
         }
         if !conn.partial.is_empty() {
-            conn.keep(bytes);
-            self.shard.hear(ConnId(at), now);
+            conn.buffer_partial_input(bytes);
+            self.shard.on_partial_packet(ConnId(at), now);
             self.process_partial(at, now);
             return;
         }
-        conn.bulk_size.note_read(bytes);
-        let used = self.process(at, bytes, now);
+        conn.bulk_size.update_from_read(bytes);
+        let used = self.process_packets(at, bytes, now);
         if used < bytes.len() {
-            self.keep_rest(at, bytes[used..].into());
-            self.shard.hear(ConnId(at), now);
+            self.buffer_remaining_input(at, bytes[used..].into());
+            self.shard.on_partial_packet(ConnId(at), now);
         }
     }
 
-    /// Handles the complete packets among the bytes that were kept.
+    /// Handles the complete packets in the connection's buffered input.
     pub(super) fn process_partial(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        if conn.partial.unfilled().is_some() {
+        if conn.partial.incomplete_large_buffer().is_some() {
             return;
         }
         let (large, bytes) = conn.partial.take();
-        if let Some(waiting) = large.and_then(|large| self.process_in_place(at, large, now)) {
-            self.conns[at as usize].partial = Partial::new(Some(waiting), bytes);
+        if let Some(waiting) = large.and_then(|large| self.process_large_publish(at, large, now)) {
+            self.conns[at as usize].partial = UnhandledInput::new(Some(waiting), bytes);
             return;
         }
-        let used = self.process(at, &bytes, now);
+        let used = self.process_packets(at, &bytes, now);
         if used < bytes.len() {
-            self.keep_rest(at, if used == 0 { bytes.into() } else { bytes[used..].into() });
+            self.buffer_remaining_input(at, if used == 0 { bytes.into() } else { bytes[used..].into() });
         }
     }
 
-    /// Keeps the input that has not been handled.
     #[inline(never)]
-    fn keep_rest(&mut self, at: u32, rest: Cow<'_, [u8]>) {
-        let large = self.begin_in_place(at, &rest);
+    fn buffer_remaining_input(&mut self, at: u32, rest: Cow<'_, [u8]>) {
+        let large = self.begin_large_publish(at, &rest);
         if let Some(conn) = self.conns.get_mut(at as usize).filter(|conn| !conn.is_closing()) {
             let bytes = if large.is_some() { Vec::new() } else { rest.into_owned() };
-            conn.partial = Partial::new(large, bytes);
+            conn.partial = UnhandledInput::new(large, bytes);
         }
     }
 
-    /// Handles the complete packets in `bytes` and returns their length. If the connection has ended, that is all bytes.
-    fn process(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
+    /// Handles the complete packets in `bytes`. Returns their total length, or `bytes.len()` if the connection has ended.
+    fn process_packets(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let mut used = 0;
         let mut slice = TimeSlice { began: self.shared.clock.now(), packets: 0, deliveries: 0 };
         loop {
             let Some(conn) = self.conns.get_mut(at as usize) else { return bytes.len() };
             match &conn.phase {
-                Phase::Closing { .. } => return bytes.len(),
-                Phase::Pending(_) => return self.read_pending(at, bytes, now),
-                Phase::Open => {
-                    let packet = match self.next_packet(at, &bytes[used..], frame_of, now) {
-                        Next::Handle(packet) => packet,
-                        Next::Wait => return used,
-                        Next::Ended => return bytes.len(),
+                ConnectionPhase::Closing { .. } => return bytes.len(),
+                ConnectionPhase::Pending(_) => return self.read_pending(at, bytes, now),
+                ConnectionPhase::Open => {
+                    let packet = match self.next_packet(at, &bytes[used..], frame_for_version, now) {
+                        NextPacket::Handle(packet) => packet,
+                        NextPacket::Wait => return used,
+                        NextPacket::Ended => return bytes.len(),
                     };
-                    used += self.handle(at, &packet, &bytes[used..], now);
+                    used += self.handle_packet(at, &packet, &bytes[used..], now);
                     let deliveries = self.shard.stats().messages_delivered;
-                    if slice.ends(deliveries, &self.effects.observers, &self.shared.clock) {
-                        self.end_slice(at);
+                    if slice.count_packet_and_check_end(
+                        deliveries,
+                        &self.effects.observers,
+                        &self.shared.clock,
+                    ) {
+                        self.end_time_slice(at);
                         return used;
                     }
                 }
@@ -347,69 +365,75 @@ impl Worker {
         bytes: &'a [u8],
         frame_of: impl FnOnce(Version, &'a [u8], usize) -> Result<Option<Frame<'a>>, FrameError>,
         now: Now,
-    ) -> Next<'a> {
-        let Some(conn) = self.conns.get_mut(at as usize) else { return Next::Ended };
+    ) -> NextPacket<'a> {
+        let Some(conn) = self.conns.get_mut(at as usize) else { return NextPacket::Ended };
         let output = self.effects.output(ConnId(at));
         if output.ended.is_some() {
-            return Next::Ended;
+            return NextPacket::Ended;
         }
         let is_held = output.stored_after.is_earlier_turn();
         let is_paused = output.pause != InputPause::None && output.pause.applies_to(bytes.first());
         if is_held || is_paused || output.paused_until > now {
             conn.input_deferred = true;
-            return Next::Wait;
+            return NextPacket::Wait;
         }
         let (version, limit) = (conn.version, packet_bytes_max(&conn.listener.zone));
         let frame = match frame_of(version, bytes, limit) {
             Ok(Some(frame)) => frame,
-            Ok(None) => return Next::Wait,
+            Ok(None) => return NextPacket::Wait,
             Err(error) => {
-                self.malformed(ConnId(at), error.0, bytes, limit, now);
-                return Next::Ended;
+                self.close_as_malformed(ConnId(at), error.0, bytes, limit, now);
+                return NextPacket::Ended;
             }
         };
         let is_message = frame.kind == kind::PUBLISH;
-        let is_unread = output.out.small_len() > UNREAD_MAX;
-        let is_spared = || self.shard.spares_consumer(ConnId(at));
-        if is_unread || (is_message && self.effects.must_hold(version, &frame, is_spared)) {
+        let is_unread = output.out.len_without_large_payloads() > UNREAD_MAX;
+        let is_spared = || self.shard.allow_publish_in_shortage(ConnId(at));
+        if is_unread || (is_message && self.effects.must_pause_publisher(version, &frame, is_spared)) {
             conn.input_deferred = true;
             self.pause_reads(at, now.plus(FULL_PAUSE_MS));
-            return Next::Wait;
+            return NextPacket::Wait;
         }
-        if is_message && !self.effects.may_read() {
-            // Earlier messages of this turn have filled the queue of a sibling.
+        if is_message && !self.effects.accepts_client_messages() {
+            // Earlier messages of this loop iteration have filled the queue to another shard.
             self.yield_turn(at, now);
-            return Next::Wait;
+            return NextPacket::Wait;
         }
-        if is_message && !self.effects.lanes.have_capacity() && self.awaits_lane(at, version, &frame, now) {
-            return Next::Wait;
+        if is_message
+            && !self.effects.lanes.have_capacity()
+            && self.pause_if_lane_full(at, version, &frame, now)
+        {
+            return NextPacket::Wait;
         }
-        if self.effects.observers.have_buffers && is_message && self.awaits_buffer(at, version, &frame, now) {
+        if self.effects.observers.have_buffers
+            && is_message
+            && self.must_wait_for_buffer(at, version, &frame, now)
+        {
             self.conns[at as usize].input_deferred = true;
             self.pause_reads(at, now.plus(FULL_PAUSE_MS));
-            return Next::Wait;
+            return NextPacket::Wait;
         }
         if self.sources.has_remote_acl()
             && matches!(frame.kind, kind::PUBLISH | kind::SUBSCRIBE | mqtt::gateway::CONTROL)
             && self.awaits_acl(at, version, &frame, now)
         {
             self.conns[at as usize].input_deferred = true;
-            return Next::Wait;
+            return NextPacket::Wait;
         }
         let conn = &mut self.conns[at as usize];
         let limiter = conn.rate_limiter.as_mut();
-        let paused_until = limiter.and_then(|limiter| limiter.count(is_message, frame.length, now));
+        let paused_until = limiter.and_then(|limiter| limiter.count_packet(is_message, frame.length, now));
         let is_single = conn.rate_limiter.is_some();
-        Next::Handle(Accepted { frame, version, paused_until, is_single })
+        NextPacket::Handle(AcceptedPacket { frame, version, paused_until, is_single })
     }
 
-    /// Pauses a connection whose message is for a peer that is too far behind. Publishers of other topics go on.
+    /// Pauses a connection whose message is for a peer with a full send queue. Publishers of other topics continue.
     #[cold]
-    fn awaits_lane(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
+    fn pause_if_lane_full(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return false };
         let follow_ups = self.effects.observers.follow_up_topics.remove(&at).unwrap_or_default();
-        let own = self.shard.topic_of(ConnId(at), &publish, &self.effects);
-        let waits = own.iter().chain(&follow_ups).any(|topic| self.meets_full_lane(topic));
+        let own = self.shard.effective_topic(ConnId(at), &publish, &self.effects);
+        let waits = own.iter().chain(&follow_ups).any(|topic| self.would_use_full_lane(topic));
         if waits {
             self.effects
                 .observers
@@ -421,20 +445,24 @@ impl Worker {
         waits
     }
 
-    /// Hands a packet to the machine, which may take some of the packets after it along. Returns the length of all that it took.
+    /// Passes a packet to the broker, which may batch it with following packets. Returns the number of bytes consumed.
     #[inline]
-    fn handle(&mut self, at: u32, packet: &Accepted<'_>, bytes: &[u8], now: Now) -> usize {
-        let Accepted { frame, version, is_single, .. } = packet;
+    fn handle_packet(&mut self, at: u32, packet: &AcceptedPacket<'_>, bytes: &[u8], now: Now) -> usize {
+        let AcceptedPacket { frame, version, is_single, .. } = packet;
         let mut used = frame.length;
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[..used]);
         }
-        let input =
-            Input { bytes: if *is_single { &bytes[..frame.length] } else { bytes }, packet: frame.length };
+        let input = PacketInput {
+            bytes: if *is_single { &bytes[..frame.length] } else { bytes },
+            packet: frame.length,
+        };
         let awaited = self.shard.awaited_changes();
         match Packet::decode_from_client(*version, frame) {
-            Ok(packet) => used += self.shard.packets(ConnId(at), packet, input, now, &mut self.effects),
-            Err(reason) => self.handle_other(at, frame, reason, bytes, now),
+            Ok(packet) => {
+                used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects)
+            }
+            Err(reason) => self.handle_rejected_packet(at, frame, reason, bytes, now),
         }
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[frame.length..used]);
@@ -443,12 +471,12 @@ impl Worker {
         used
     }
 
-    /// Makes a connection wait after a packet, for the disk or for its rate limit. `awaited` is the machine's count before it.
+    /// After a packet, pauses the connection for a disk write or a rate limit. `awaited` is `awaited_changes()` before it.
     #[inline(always)]
-    pub(super) fn end_packet(&mut self, at: u32, packet: &Accepted<'_>, awaited: u64) {
-        let Accepted { frame, paused_until, .. } = packet;
+    pub(super) fn end_packet(&mut self, at: u32, packet: &AcceptedPacket<'_>, awaited: u64) {
+        let AcceptedPacket { frame, paused_until, .. } = packet;
         if self.storing.is_on {
-            // Sessions of other shards may be stored too.
+            // A message forwarded to another shard may change stored sessions there too.
             let is_forwarded = frame.kind == kind::PUBLISH && frame.flags & 6 != 0;
             let is_forwarded = is_forwarded && !self.effects.siblings_with_frames().is_empty();
             if is_forwarded || self.shard.awaited_changes() != awaited {
@@ -460,40 +488,40 @@ impl Worker {
         }
     }
 
-    /// Takes a packet that is invalid for this reason, unless it comes from one of the few connections that may send it.
+    /// Handles a packet that the client decoder rejected: a gateway control packet, a re-authentication or a protocol error.
     #[cold]
     #[inline(never)]
-    fn handle_other(&mut self, at: u32, frame: &Frame<'_>, reason: Reason, bytes: &[u8], now: Now) {
-        if let Some(control) = self.control_in(at, frame) {
-            self.handle_control(at, control, now);
+    fn handle_rejected_packet(&mut self, at: u32, frame: &Frame<'_>, reason: Reason, bytes: &[u8], now: Now) {
+        if let Some(control) = self.decode_gateway_control(at, frame) {
+            self.handle_gateway_control(at, control, now);
         } else if frame.kind == kind::AUTH && self.authenticated.contains_key(&at) {
             self.authenticate_again(at, frame, bytes, now);
         } else {
             let limit = packet_bytes_max(&self.conns[at as usize].listener.zone);
-            self.malformed(ConnId(at), reason, bytes, limit, now);
+            self.close_as_malformed(ConnId(at), reason, bytes, limit, now);
         }
     }
 
-    /// Takes an AUTH of a client that has logged in by such packets.
+    /// Handles an AUTH packet (re-authentication) of a client that logged in with enhanced authentication.
     fn authenticate_again(&mut self, at: u32, frame: &Frame<'_>, bytes: &[u8], now: Now) {
         let Some(client) = self.authenticated.get_mut(&at) else { return };
         self.shard.count_auth();
-        self.shard.hear(ConnId(at), now);
+        self.shard.on_partial_packet(ConnId(at), now);
         let out = self.effects.out(ConnId(at));
         let answered = match Packet::decode(Version::V5, frame) {
-            Ok(Packet::Auth(auth)) => client.packet(&auth, &self.shared.access_control, out),
+            Ok(Packet::Auth(auth)) => client.handle_auth_packet(&auth, &self.shared.access_control, out),
             _ => Err(Reason::MalformedPacket),
         };
         if let Err(reason) = answered {
             let limit = packet_bytes_max(&self.conns[at as usize].listener.zone);
-            self.malformed(ConnId(at), reason, bytes, limit, now);
+            self.close_as_malformed(ConnId(at), reason, bytes, limit, now);
         }
     }
 
     /// Ends a connection because of the packet that begins with `bytes`.
-    fn malformed(&mut self, conn: ConnId, reason: Reason, bytes: &[u8], limit: usize, now: Now) {
+    fn close_as_malformed(&mut self, conn: ConnId, reason: Reason, bytes: &[u8], limit: usize, now: Now) {
         self.effects.bad_packet = Some(BadPacket::new(bytes, limit));
-        self.shard.malformed(conn, reason, now, &mut self.effects);
+        self.shard.close_malformed(conn, reason, now, &mut self.effects);
         self.effects.bad_packet = None;
     }
 
@@ -506,14 +534,14 @@ impl Worker {
     }
 
     #[cold]
-    fn end_slice(&mut self, at: u32) {
+    fn end_time_slice(&mut self, at: u32) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         conn.input_deferred = true;
         let paused_until = self.effects.output(ConnId(at)).paused_until;
         self.pause_reads(at, self.shared.clock.now().plus(TURN_PAUSE_MS).max(paused_until));
     }
 
-    /// Defers the remaining packets of a connection until the others of this shard have had their turn.
+    /// Defers the remaining packets of a connection until the other connections of this shard have been served.
     fn yield_turn(&mut self, at: u32, now: Now) {
         if let Some(conn) = self.conns.get_mut(at as usize) {
             conn.input_deferred = true;

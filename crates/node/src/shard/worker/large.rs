@@ -1,4 +1,4 @@
-//! Input of large messages (ADR 0050): in steps between the other work, and straight into the buffer in which they stay.
+//! Input of large messages (ADR 0050): read in chunks between other work, directly into the final message buffer.
 
 use mqtt::Message;
 use mqtt::message::IN_PLACE_BYTES_MIN;
@@ -6,20 +6,20 @@ use mqtt::session::packet_bytes_max;
 use net::fill_buffer::FillBuffer;
 
 use super::super::bulk::BulkSize;
-use super::super::partial::{LargePublish, cut_publish};
-use super::input::Next;
+use super::super::partial::{LargePublish, incomplete_publish_frame};
+use super::input::NextPacket;
 use super::*;
 
 /// Bytes that are read for the header of the next large message.
 const LOOK_AHEAD_BYTES: usize = 512;
-/// A PUBLISH with a longer header is copied. Each read of such a packet decodes so many bytes again.
+/// Maximum PUBLISH header length for a zero-copy read. Each read of such a packet decodes up to this many bytes again.
 const HEADER_BYTES_MAX: usize = 4 << 10;
-/// A buffer is at most so many times as large as the bytes that have arrived, or as the last packet. So a client cannot take
-/// memory by announcing a length.
+/// A message buffer is at most this many times as large as the bytes received, or as the previous packet. So a client cannot
+/// reserve memory just by announcing a large length.
 const RESERVE_FACTOR: usize = 16;
 
 impl Worker {
-    /// Reads from the connections with large messages in turn, within the budget.
+    /// Reads round-robin from the connections that send large messages, within the read budget.
     #[inline(never)]
     pub(super) fn read_bulk(&mut self, now: Now) {
         let mut left = self.bulk.read_budget(self.work_done());
@@ -29,36 +29,36 @@ impl Worker {
                 continue;
             }
             let (work, sent) = (self.work_done(), self.shard.stats().messages_sent);
-            self.effects.lanes.take_blocked();
-            let bytes = self.read_step(at, now);
-            if let Some(peer) = self.effects.lanes.take_blocked() {
-                self.await_link(at, peer, now);
+            self.effects.lanes.take_blocked_peer();
+            let bytes = self.read_bulk_step(at, now);
+            if let Some(peer) = self.effects.lanes.take_blocked_peer() {
+                self.pause_if_link_congested(at, peer, now);
             }
             let size = self.conns.get(at as usize).map_or(0, |conn| conn.bulk_size.bytes());
-            // The size is rounded down by up to a half.
+            // `size` is rounded down by up to a half, so it is doubled for an upper bound.
             let output_bytes = (self.shard.stats().messages_sent - sent) as usize * 2 * size;
-            self.bulk.has_read(bytes, self.work_done() - work, output_bytes);
+            self.bulk.record_read(bytes, self.work_done() - work, output_bytes);
             left = left.saturating_sub(bytes);
         }
     }
 
-    /// Reads from one connection until it has no more or has had its step. Returns the number of bytes.
-    fn read_step(&mut self, at: u32, now: Now) -> usize {
+    /// Reads from one connection until its input is empty or its byte limit for one step is reached. Returns the bytes read.
+    fn read_bulk_step(&mut self, at: u32, now: Now) -> usize {
         let mut bytes = 0;
         while self.can_read(at, now) {
             let (before, queued) = (self.effects.traffic.bytes_received, self.read_queue.len());
             let conn = &mut self.conns[at as usize];
-            let (step, is_plain) = (conn.step_bytes(), conn.stream.plain().is_some());
-            if conn.partial.unfilled().is_some() {
+            let (step, is_plain) = (conn.step_bytes(), conn.stream.plain_socket().is_some());
+            if conn.partial.incomplete_large_buffer().is_some() {
                 self.read_in_place(at, step - bytes, now);
-            } else if conn.bulk_size.is_for_in_place() && conn.partial.is_empty() && is_plain {
+            } else if conn.bulk_size.expects_in_place_read() && conn.partial.is_empty() && is_plain {
                 self.read_up_to(at, LOOK_AHEAD_BYTES, now);
             } else {
                 self.read_up_to(at, BULK_READ_BYTES.min(step), now);
             }
             let count = (self.effects.traffic.bytes_received - before) as usize;
             bytes += count;
-            // A connection with more input has queued itself again. It goes on at once if as much again fits into its step.
+            // A connection with more input has requeued itself. Read it again now if an equal read still fits into the step.
             let is_bulk = self.conns.get(at as usize).is_some_and(|conn| conn.is_open() && conn.is_bulk());
             if count == 0 || bytes + count > step || !is_bulk || self.read_queue[queued..] != [at] {
                 break;
@@ -71,27 +71,28 @@ impl Worker {
     /// Reads more of a large payload, and the start of the next packet.
     fn read_in_place(&mut self, at: u32, most: usize, now: Now) {
         let Conn { stream, partial, .. } = &mut self.conns[at as usize];
-        let Some(message) = partial.unfilled() else { return };
-        let (missing, mut behind) = (message.missing(), [0; LOOK_AHEAD_BYTES]);
-        let (outcome, capacity) = match stream.plain() {
+        let Some(message) = partial.incomplete_large_buffer() else { return };
+        let (missing, mut behind) = (message.remaining_len(), [0; LOOK_AHEAD_BYTES]);
+        let (outcome, capacity) = match stream.plain_socket() {
             Some(socket) => {
                 let capacity = if most < missing { most } else { missing + behind.len() };
                 (message.receive(socket, most, &mut behind), capacity)
             }
             None => (message.read_with(most, |space| stream.read(space)), most.min(missing)),
         };
-        let Some(count) = self.count_of_read(at, outcome, now) else { return };
-        self.note_read(at, count, capacity);
-        self.received(at, &behind[..count.saturating_sub(missing)], now);
+        let Some(count) = self.handle_read_result(at, outcome, now) else { return };
+        self.record_read(at, count, capacity);
+        self.handle_received_bytes(at, &behind[..count.saturating_sub(missing)], now);
     }
 
-    /// Gives an incomplete PUBLISH the buffer of its message, if it is large and its header has arrived.
-    pub(super) fn begin_in_place(&self, at: u32, start: &[u8]) -> Option<LargePublish> {
+    /// Allocates the final message buffer for an incomplete PUBLISH, if the packet is large and its header has arrived.
+    pub(super) fn begin_large_publish(&self, at: u32, start: &[u8]) -> Option<LargePublish> {
         let conn = self.conns.get(at as usize).filter(|conn| conn.is_open())?;
         let header = &start[..start.len().min(HEADER_BYTES_MAX)];
         let sizes = IN_PLACE_BYTES_MIN..=RESERVE_FACTOR * start.len().max(conn.bulk_size.bytes());
-        let frame = cut_publish(header).filter(|frame| sizes.contains(&frame.length))?;
-        let Ok(None) = mqtt::frame_of(conn.version, start, packet_bytes_max(&conn.listener.zone)) else {
+        let frame = incomplete_publish_frame(header).filter(|frame| sizes.contains(&frame.length))?;
+        let Ok(None) = mqtt::frame_for_version(conn.version, start, packet_bytes_max(&conn.listener.zone))
+        else {
             return None;
         };
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(conn.version, &frame) else {
@@ -105,23 +106,28 @@ impl Worker {
         Some(LargePublish { header: header.to_vec(), message, head_bytes: head.len() })
     }
 
-    /// Handles a complete large PUBLISH. Gives it back if it has to wait.
+    /// Handles a complete large PUBLISH. Returns the packet if it cannot be handled yet.
     #[inline(never)]
-    pub(super) fn process_in_place(
+    pub(super) fn process_large_publish(
         &mut self,
         at: u32,
         large: LargePublish,
         now: Now,
     ) -> Option<LargePublish> {
-        let packet = match self.next_packet(at, &large.header, |_, header, _| Ok(cut_publish(header)), now) {
-            Next::Handle(packet) => packet,
-            Next::Wait => return Some(large),
-            Next::Ended => return None,
+        let packet = match self.next_packet(
+            at,
+            &large.header,
+            |_, header, _| Ok(incomplete_publish_frame(header)),
+            now,
+        ) {
+            NextPacket::Handle(packet) => packet,
+            NextPacket::Wait => return Some(large),
+            NextPacket::Ended => return None,
         };
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(packet.version, &packet.frame) else {
             unreachable!("the header was decoded before")
         };
-        // The message gets the time of its last byte.
+        // The message's timestamp is the arrival time of its last byte.
         let mut buffer = large.message;
         if let Some(head) = self.shard.message_head(ConnId(at), &publish, self.effects.epoch)
             && head.len() == large.head_bytes

@@ -1,15 +1,15 @@
-//! Output at the end of a turn: to clients and to peers.
+//! Writes the buffered output to clients and peers at the end of an event loop iteration.
 
 use super::*;
 
-/// Output above which a client counts as a slow reader, until less than half of it is left.
+/// Buffered output in bytes above which a client counts as a slow reader, until the output falls below half this size.
 const SLOW_BYTES: usize = 512 << 10;
 /// Outputs up to this size are written first.
 pub(super) const SMALL_BYTES: usize = 8 << 10;
 
 impl Worker {
-    /// Writes the outputs of all connections and lanes, and closes the connections that have ended. Small outputs go first. Large
-    /// ones follow up to the limit of a turn.
+    /// Writes the output of all connections and peer lanes, and closes the connections that have ended. Small outputs are
+    /// written first. Large outputs follow, up to the write budget of one loop iteration.
     pub(super) fn flush(&mut self, now: Now) {
         self.write_batches();
         let mut left = self.bulk.write_budget(self.work_done());
@@ -26,12 +26,12 @@ impl Worker {
             }
             let Some(at) = self.bulk.outputs.pop_front_if(|_| left > 0) else { break };
             self.effects.output(ConnId(at)).dirty = false;
-            // This write, or the end of the connection, may have produced output for others. That is written before the next
-            // large one.
+            // This write, or the end of the connection, may produce output for other connections. Their small outputs are
+            // written before the next large output.
             let before = self.effects.traffic.bytes_sent;
             self.flush_conn(at, now);
             let written = (self.effects.traffic.bytes_sent - before) as usize;
-            self.bulk.has_written(written);
+            self.bulk.record_written(written);
             left = left.saturating_sub(written);
         }
         let mut lost = Vec::new();
@@ -65,7 +65,7 @@ impl Worker {
         self.effects.recycle_buffer(spare);
         self.effects.traffic.bytes_sent += (before - left) as u64;
         if self.effects.observers.watch_output {
-            self.effects.observers.output_reported(at, left);
+            self.effects.observers.mark_output_reported(at, left);
         }
         let conn = &mut self.conns[at as usize];
         let Listener { send_timeout, zone, .. } = &*conn.listener;
@@ -76,26 +76,27 @@ impl Worker {
         if conn.slow_reader && left < SLOW_BYTES / 2 {
             // The shard continues with messages that it held back because of the long output.
             conn.slow_reader = false;
-            self.shard.writable(ConnId(at), &mut self.effects);
+            self.shard.on_writable(ConnId(at), &mut self.effects);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         match flushed {
-            FlushOutcome::Broken if ended || !conn.is_open() => self.remove(at, "tcp_closed"),
-            // The client has closed its socket while its messages wait for their reviews. A read finds the end behind them.
+            FlushOutcome::Broken if ended || !conn.is_open() => self.remove_connection(at, "tcp_closed"),
+            // The client closed its socket while its messages await an external hook. A later read reaches the end of
+            // stream.
             FlushOutcome::Broken
                 if (conn.input_deferred || conn.in_read_queue)
                     && self.effects.observers.selection.has(broker::EventKind::Publishing) =>
             {
                 conn.read_closed = true;
                 self.effects.output(ConnId(at)).out = OutputBuffer::default();
-                self.effects.observers.output_reported(at, 0);
+                self.effects.observers.mark_output_reported(at, 0);
             }
-            FlushOutcome::Broken => self.connection_lost(at, now),
-            FlushOutcome::Yielded => self.effects.writable_again(at),
+            FlushOutcome::Broken => self.handle_connection_lost(at, now),
+            FlushOutcome::Yielded => self.effects.resume_writing(at),
             // Both sides have sent everything.
-            FlushOutcome::Complete if ended && conn.all_input_read => self.remove(at, "closed"),
+            FlushOutcome::Complete if ended && conn.all_input_read => self.remove_connection(at, "closed"),
             FlushOutcome::Blocked | FlushOutcome::Complete if ended && conn.is_open() => {
-                conn.phase = Conn::closing(now.plus(LINGER_MS));
+                conn.phase = Conn::closing_phase(now.plus(LINGER_MS));
                 self.has_deadlines = true;
                 if flushed == FlushOutcome::Complete {
                     conn.stream.finish();
@@ -105,7 +106,7 @@ impl Worker {
             _ => {}
         }
         if flushed == FlushOutcome::Blocked {
-            self.watch(at, now);
+            self.register_with_poll(at, now);
         }
     }
 }

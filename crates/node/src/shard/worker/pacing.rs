@@ -1,16 +1,16 @@
-//! Publishers of large messages take turns at a link that is slower than they are (ADR 0051). Their messages then wait in their own
-//! sockets, and not in the lane before the small messages of other clients.
+//! Publishers of large messages take turns on a peer link that is slower than they are (ADR 0051). Their messages then wait
+//! in their own sockets, and do not delay the small messages of other clients in the link's send queue.
 
 use super::*;
-use crate::shard::bulk::LinkQueue;
+use crate::shard::bulk::PausedPublishers;
 
-/// Longest wait of a publisher between two of its steps, in milliseconds.
+/// Maximum pause of a publisher between two reads of its large messages, in milliseconds.
 const WAIT_MS: u64 = 100;
 
 impl Worker {
-    /// Pauses a connection whose step has added to the lane of this peer.
+    /// Pauses a connection whose last read added messages for `peer`, if the link to that peer is congested.
     #[cold]
-    pub(super) fn await_link(&mut self, at: u32, peer: Destination, now: Now) {
+    pub(super) fn pause_if_link_congested(&mut self, at: u32, peer: Destination, now: Now) {
         let is_read = self.conns.contains(at as usize) && self.effects.output(ConnId(at)).paused_until <= now;
         if is_read && self.effects.lanes.is_congested(peer, now.0) {
             self.pause_reads(at, now.plus(WAIT_MS));
@@ -18,10 +18,10 @@ impl Worker {
         }
     }
 
-    /// Resumes one publisher for each link that has taken all its frames.
+    /// Resumes one paused publisher for each peer link that has sent all its frames.
     #[cold]
-    pub(super) fn resume_paced(&mut self, now: Now) {
-        for (peer, LinkQueue { waiting, last_resumed }) in &mut self.bulk.links {
+    pub(super) fn resume_paced_publishers(&mut self, now: Now) {
+        for (peer, PausedPublishers { waiting, last_resumed }) in &mut self.bulk.links {
             while waiting.pop_front_if(|(_, until)| *until <= now).is_some() {}
             if self.effects.lanes.is_congested(*peer, now.0)
                 || last_resumed.is_some_and(|at| self.bulk.inputs.contains(&at))

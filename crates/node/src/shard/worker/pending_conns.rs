@@ -1,6 +1,6 @@
-//! The share of a shard's time for connections that have not logged in, or are closing. A fleet that comes back at once must not
-//! delay the messages of those who are here: while there are such messages, pending connections get one step in a turn of their own, or
-//! half the time that the others have just had.
+//! Limits the shard time spent on connections that have not logged in or are closing. A mass reconnect must not delay the
+//! messages of connected clients. While such messages flow, pending connections get one step in a loop iteration without
+//! other output, or half the time that the connected clients have just used.
 
 use std::time::Instant;
 
@@ -8,15 +8,15 @@ use broker::shrink::Shrink;
 
 use super::*;
 
-/// Milliseconds after a message in which the next one is expected.
+/// Milliseconds after a message during which the shard counts as busy, because more messages are expected.
 const IN_USE_MS: u64 = 1_000;
-/// Time for pending connections in one turn of a shard without messages, and at most in any turn.
+/// Time for pending connections in one loop iteration of an idle shard. `SHARE_MAX` is the limit for any iteration.
 const UNUSED_SHARE: Duration = Duration::from_millis(1);
 const SHARE_MAX: Duration = Duration::from_millis(20);
-/// CONNACKs among so many first outputs of a turn leave at once, as they delay nobody.
+/// CONNACKs among the first this many outputs of a loop iteration are sent at once, as they delay no other client.
 const OUTPUTS_FEW: usize = 2;
 
-/// The work that waits, each kind in the order of arrival.
+/// Queues of work for connections that have not logged in, each in arrival order.
 #[derive(Default)]
 pub(super) struct PendingConns {
     /// Listeners that may have clients in their backlog.
@@ -25,11 +25,11 @@ pub(super) struct PendingConns {
     pub readable: VecDeque<u32>,
     /// Connections at [`Step::Queued`].
     pub logins: VecDeque<u32>,
-    /// Connections whose CONNACK has not left. Their outputs stay marked as dirty.
+    /// Connections whose CONNACK has not been written yet. Their outputs stay marked as dirty.
     answered: VecDeque<u32>,
-    /// The beginning of the last turn, if that has left them out.
+    /// Start time of the previous loop iteration, if that iteration skipped the pending connections.
     waiting_since: Option<Instant>,
-    /// The number of the shard's messages when it was last seen to grow, and the end of [`IN_USE_MS`] from then.
+    /// The shard's message count at its last observed increase. `in_use_until` is [`IN_USE_MS`] after that increase.
     messages: u64,
     in_use_until: Now,
 }
@@ -41,8 +41,8 @@ impl PendingConns {
         }
     }
 
-    /// Returns the time after which no further step begins in this turn; `None`: the turn has output that must not wait for one.
-    fn share(&mut self, messages: u64, has_output: bool, began: Instant, now: Now) -> Option<Duration> {
+    /// Returns the time budget for pending connections in this loop iteration, or `None` if urgent output must go first.
+    fn time_budget(&mut self, messages: u64, has_output: bool, began: Instant, now: Now) -> Option<Duration> {
         if std::mem::replace(&mut self.messages, messages) != messages {
             self.in_use_until = now.plus(IN_USE_MS);
         }
@@ -57,7 +57,7 @@ impl PendingConns {
         }
     }
 
-    /// Gives up the capacity of a peak.
+    /// Frees the spare queue capacity left after a load peak.
     pub fn shrink(&mut self) {
         self.readable.shrink();
         self.logins.shrink();
@@ -71,17 +71,17 @@ impl Worker {
         !listeners.is_empty()
             || !logins.is_empty()
             || !answered.is_empty()
-            || self.shard.has_unopened()
-            || (!readable.is_empty() && self.effects.may_read())
+            || self.shard.has_unopened_sessions()
+            || (!readable.is_empty() && self.effects.accepts_client_messages())
     }
 
-    /// Other threads confirm many CONNECTs at once. So the CONNACKs among the outputs behind the first `earlier` ones of
-    /// this turn are written as steps.
+    /// Other threads confirm many CONNECTs at once. So the CONNACKs after the first `earlier` outputs of this loop iteration
+    /// are deferred, and written one at a time within the time budget for pending connections.
     pub(super) fn defer_connacks(&mut self, earlier: usize, now: Now) {
         let (ShardEffects { dirty, outs, .. }, first) = (&mut self.effects, earlier.max(OUTPUTS_FEW));
         if first < dirty.len() && now < self.pending_conns.in_use_until {
             let is_connack = |at: &mut u32| {
-                let bytes = outs[*at as usize].out.single_piece();
+                let bytes = outs[*at as usize].out.as_contiguous_slice();
                 bytes.is_some_and(|bytes| bytes.first() == Some(&(kind::CONNACK << 4)))
             };
             self.pending_conns.answered.extend(dirty.extract_if(first.., is_connack));
@@ -96,7 +96,7 @@ impl Worker {
         let (stats, turn) = (self.shard.stats(), self.effects.latency.turn_began());
         let (messages, has_output) =
             (stats.messages_received + stats.messages_sent, !self.effects.dirty.is_empty());
-        let Some(share) = self.pending_conns.share(messages, has_output, turn, now) else { return };
+        let Some(share) = self.pending_conns.time_budget(messages, has_output, turn, now) else { return };
         let began = Instant::now();
         loop {
             self.step_pending_conns(now);
@@ -106,37 +106,39 @@ impl Worker {
         }
     }
 
-    /// Writes one CONNACK, or opens one replicated session. If none waits, accepts one connection and reads two, as most need a
-    /// second read.
+    /// Writes one CONNACK, or opens one replicated session. If neither is waiting, accepts one connection and reads from
+    /// two, because most connections need a second read.
     fn step_pending_conns(&mut self, now: Now) {
         if let Some(at) = self.pending_conns.answered.pop_front() {
             self.effects.output(ConnId(at)).dirty = false;
             return self.flush_conn(at, now);
         }
         let earlier = self.effects.dirty.len();
-        if self.shard.open_next(now, &mut self.effects) {
+        if self.shard.open_next_session(now, &mut self.effects) {
             return self.defer_connacks(earlier, now);
         }
         if let Some(listener) = self.pending_conns.listeners.pop_front()
-            && self.accept(listener, now)
+            && self.accept_client(listener, now)
         {
             self.pending_conns.listeners.push_back(listener);
         }
         for _ in 0..2 {
-            if let Some(at) = self.pending_conns.readable.pop_front_if(|_| self.effects.may_read()) {
+            if let Some(at) =
+                self.pending_conns.readable.pop_front_if(|_| self.effects.accepts_client_messages())
+            {
                 self.read(at, now);
                 // A complete CONNECT may send the connection to another shard.
                 let pending = self.conns.get_mut(at as usize).and_then(Conn::pending);
-                if !pending.is_some_and(|pending| matches!(pending.step, Step::Queued(_))) {
-                    self.watch(at, now);
+                if !pending.is_some_and(|pending| matches!(pending.step, PendingStep::Queued(_))) {
+                    self.register_with_poll(at, now);
                 }
             }
             if let Some(at) = self.pending_conns.logins.pop_front() {
-                // Another thread may have told this shard something, and only then told the client to connect. The client relies on
-                // that order, but its CONNECT may have been read first.
+                // Another thread may have sent this shard a command and only then told the client to connect. The client
+                // relies on that order, but its CONNECT may have been read first, so handle the shard's inbox now.
                 self.receive_messages(now);
                 self.advance_login(at, now);
-                self.watch(at, now);
+                self.register_with_poll(at, now);
             }
         }
     }
@@ -150,10 +152,10 @@ mod tests {
     fn pending_conns_wait_one_turn_for_messages_and_then_get_a_share_of_its_time() {
         let (mut pending_conns, start) = (PendingConns::default(), Instant::now());
         let at = |millis| start + Duration::from_millis(millis);
-        assert_eq!(pending_conns.share(0, true, at(0), Now(1)), Some(UNUSED_SHARE));
-        assert_eq!(pending_conns.share(5, false, at(1), Now(2)), Some(Duration::ZERO));
-        assert_eq!(pending_conns.share(6, true, at(2), Now(3)), None);
-        assert_eq!(pending_conns.share(7, true, at(10), Now(11)), Some(Duration::from_millis(4)));
-        assert_eq!(pending_conns.share(7, true, at(2_000), Now(2_001)), Some(UNUSED_SHARE));
+        assert_eq!(pending_conns.time_budget(0, true, at(0), Now(1)), Some(UNUSED_SHARE));
+        assert_eq!(pending_conns.time_budget(5, false, at(1), Now(2)), Some(Duration::ZERO));
+        assert_eq!(pending_conns.time_budget(6, true, at(2), Now(3)), None);
+        assert_eq!(pending_conns.time_budget(7, true, at(10), Now(11)), Some(Duration::from_millis(4)));
+        assert_eq!(pending_conns.time_budget(7, true, at(2_000), Now(2_001)), Some(UNUSED_SHARE));
     }
 }

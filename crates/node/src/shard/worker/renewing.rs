@@ -1,31 +1,31 @@
 //! New limits for existing clients: after a change of the settings (ADR 0048), or for one client by an operator.
 //!
-//! Each client points to its rules, so that a message looks nothing up. A change therefore visits all clients, some in each turn.
+//! Each client points to its settings, so a message needs no lookup. A change therefore updates all clients, in batches.
 
-use config::{FixedValues, Rate, Zone};
+use config::{FixedSettingReasons, Rate, Zone};
 
 use super::*;
-use crate::shard::message::{Generation, NewLimits};
+use crate::shard::message::{ClientLimitOverride, ListenerGeneration};
 use crate::shard::rate_limit::RateLimits;
 
-/// Clients that are visited in one turn.
+/// Maximum number of clients whose settings are updated in one event loop iteration.
 const VISITS_A_TURN: u32 = 512;
-/// The number of visits that a disconnect counts for, as it needs system calls.
+/// The cost of one disconnect, counted in client visits. A disconnect costs more because it needs system calls.
 const DISCONNECT_VISITS: u32 = 16;
 
 impl Worker {
-    pub(super) fn begin_renewal(&mut self, generation: Arc<Generation>) {
+    pub(super) fn begin_settings_renewal(&mut self, generation: Arc<ListenerGeneration>) {
         let end = self.conns.iter().next_back().map_or(0, |(at, _)| at as u32 + 1);
-        self.renewal = Renewal::new(generation, 0..end);
+        self.renewal = SettingsRollout::new(generation, 0..end);
         for (_, open) in &mut self.listeners {
-            if let Some(current) = self.renewal.current(&open.listener) {
+            if let Some(current) = self.renewal.current_listener(&open.listener) {
                 open.listener = current;
             }
         }
     }
 
-    /// Visits some clients. Returns true while others are left.
-    pub(super) fn renew_some(&mut self, now: Now) -> bool {
+    /// Applies the new settings to the next batch of clients. Returns true while more clients remain.
+    pub(super) fn renew_next_clients(&mut self, now: Now) -> bool {
         let mut visits = 0;
         while let Some(at) = self.renewal.conns.next() {
             visits += self.renew_connection(at, now);
@@ -38,22 +38,22 @@ impl Worker {
         self.shard.set_zones_of_absent(slots, now, &mut self.effects)
     }
 
-    /// Gives a connection the last generation of its listener, or ends it if there is none. Returns the cost in visits.
+    /// Gives a connection its listener's latest settings, or closes it if the listener is gone. Returns the cost in visits.
     pub(super) fn renew_connection(&mut self, at: u32, now: Now) -> u32 {
         let Some(conn) = self.conns.get_mut(at as usize) else { return 1 };
         if conn.listener.generation >= self.renewal.generation.number || conn.is_closing() {
             return 1;
         }
         let is_open = conn.is_open();
-        let fixed = FixedValues {
+        let fixed = FixedSettingReasons {
             are_announced: is_open && conn.version.is_v5(),
-            are_replicated: self.shard.is_replicated_at(ConnId(at)),
+            are_replicated: self.shard.is_connection_replicated(ConnId(at)),
         };
-        let Some(after) = self.renewal.successor(&conn.listener, fixed) else {
+        let Some(after) = self.renewal.new_rules_for(&conn.listener, fixed) else {
             if is_open {
                 self.shard.listener_removed(ConnId(at), now, &mut self.effects);
             } else {
-                self.remove(at, Cause::ListenerRemoved.word());
+                self.remove_connection(at, ConnectionEndCause::ListenerRemoved.name());
             }
             return DISCONNECT_VISITS;
         };
@@ -64,13 +64,14 @@ impl Worker {
         1
     }
 
-    /// A limit that differs from `before` is an operator's, and stays. Buckets with unchanged rates are not refilled.
+    /// A limit that differs from `before` was set by an operator and is kept. Unchanged token buckets are not refilled.
     fn renew_limits(&mut self, conn: ConnId, before: &RateLimits, after: &RateLimits, now: Now) {
         let limiter = self.conns[conn.0 as usize].rate_limiter.as_deref();
-        if before.are_those_of(limiter) && !after.are_those_of(limiter) {
+        if before.matches_limiter(limiter) && !after.matches_limiter(limiter) {
             self.set_rate_limits(conn, after, now);
         }
-        let quota = self.shard.zone_at(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
+        let quota =
+            self.shard.zone_of_connection(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
         let routing = if quota == before.routing { after.routing } else { quota };
         let shared = |limits: &RateLimits| limits.routing_all.as_ref().map(Arc::as_ptr);
         if routing != quota || shared(before) != shared(after) {
@@ -79,15 +80,17 @@ impl Worker {
         self.set_zone(conn, routing);
     }
 
-    /// Changes the limits of a connected client. Returns false if it is not here.
-    pub(super) fn limit(&mut self, client: &str, limits: NewLimits, now: Now) -> bool {
+    /// Changes the limits of a connected client. Returns false if the client is not connected to this shard.
+    pub(super) fn set_client_limits(&mut self, client: &str, limits: ClientLimitOverride, now: Now) -> bool {
         let Some(conn) = self.shard.connection(client) else { return false };
         let Some(connection) = self.conns.get(conn.0 as usize) else { return false };
         let usual = connection.listener.rate_limits.clone();
         match limits {
-            NewLimits::KeepAlive(seconds) => return self.shard.set_keep_alive(client, seconds, now),
-            NewLimits::Rate(limits) => self.set_rate_limits(conn, &limits.unwrap_or(usual), now),
-            NewLimits::Quota(routing) => {
+            ClientLimitOverride::KeepAlive(seconds) => {
+                return self.shard.set_keep_alive(client, seconds, now);
+            }
+            ClientLimitOverride::Rate(limits) => self.set_rate_limits(conn, &limits.unwrap_or(usual), now),
+            ClientLimitOverride::Quota(routing) => {
                 let routing = routing.or(usual.routing);
                 self.effects.output(conn).quota = PublishQuota::new(&RateLimits { routing, ..usual });
                 self.set_zone(conn, routing);
@@ -98,7 +101,7 @@ impl Worker {
 
     fn set_rate_limits(&mut self, conn: ConnId, limits: &RateLimits, now: Now) {
         self.conns[conn.0 as usize].rate_limiter = RateLimiter::new(limits);
-        // The former limit may have paused the client for long.
+        // The previous limit may have paused the client for a long time, so end the pause.
         let output = self.effects.output(conn);
         if output.paused_until > now {
             output.paused_until = now;
@@ -106,7 +109,7 @@ impl Worker {
         }
     }
 
-    /// Gives the machine the zone of the connection, with this quota. The machine asks for a quota only where the zone has one.
+    /// Passes the connection's zone with this quota to the broker, which checks quotas only in zones that have one.
     fn set_zone(&mut self, conn: ConnId, quota: Option<Rate>) {
         let mut zone = self.conns[conn.0 as usize].listener.zone.clone();
         if zone.conn_messages_routing != quota {

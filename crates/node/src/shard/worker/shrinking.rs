@@ -1,11 +1,11 @@
-//! A shard gives up the memory of a peak. [`crate::reclaim`] decides when.
+//! Frees the memory that a shard allocated during a load peak. [`crate::reclaim`] decides when.
 
 use broker::shrink::Shrink;
 use mqtt::Now;
 use platform::allocator::{release_free_memory, release_gaps};
 
 use super::Worker;
-use crate::shard::message::Pools;
+use crate::shard::message::BufferPoolPolicy;
 
 impl Worker {
     pub(super) fn release_memory(&self) {
@@ -13,7 +13,7 @@ impl Worker {
         release_free_memory();
     }
 
-    pub(super) fn shrink(&mut self, pools: Pools, now: Now) {
+    pub(super) fn shrink(&mut self, pools: BufferPoolPolicy, now: Now) {
         self.shard.shrink();
         if let Some(replica) = self.replica_mut() {
             replica.shrink();
@@ -25,11 +25,11 @@ impl Worker {
         self.read_pauses.shrink();
         self.asked_clients.shrink();
         self.authenticated.shrink();
-        if pools == Pools::Free {
+        if pools == BufferPoolPolicy::Free {
             self.received_frames = Default::default();
         }
         self.release_memory();
-        if pools == Pools::Free {
+        if pools == BufferPoolPolicy::Free {
             release_gaps();
         }
     }

@@ -1,6 +1,6 @@
-//! Sessions on the local disk. The changes of a turn are written at its end, and all answers that promise them share one ticket, with
-//! a hold for each shard that writes. The ticket delays whole outputs, as CONNACK, SUBACK and deliveries of QoS 2 are promises too. A
-//! connection that waits is not read, so that its answers leave in order.
+//! Sessions on the local disk. Changes are written at the end of each turn (event loop iteration). All responses that depend
+//! on them share one ticket, which waits for each shard that writes. The ticket delays whole outputs, as CONNACK, SUBACK and
+//! QoS 2 deliveries also promise durability. A waiting connection is not read, so its responses stay in order.
 
 use broker::Ticket;
 use broker::replicated::{long_wait_ms, short_wait_ms};
@@ -11,44 +11,44 @@ use crate::status::StoredSessions;
 
 /// The connections of this shard that wait for the disk.
 #[derive(Default)]
-pub(super) struct Storing {
-    /// Some zone stores its sessions.
+pub(super) struct SessionWriteWaits {
+    /// Whether any zone stores its sessions on the local disk.
     pub is_on: bool,
-    /// Connections of earlier turns, the oldest first.
-    turns: VecDeque<WaitingTurn>,
+    /// Connections that wait for a disk write, grouped by event loop iteration, oldest first.
+    turns: VecDeque<TurnAwaitingDisk>,
     last_turn: u32,
-    /// The ticket of this turn, if a receipt waits for it.
+    /// The ticket for this loop iteration's disk writes. Set only if a publish receipt waits for them.
     ticket: Option<Ticket>,
-    /// Awaited changes of this shard's sessions that are on disk, see [`broker::Shard::awaited_changes`].
+    /// Number of this shard's session changes that are on disk. Compare with [`broker::Shard::awaited_changes`].
     stored: u64,
-    /// Siblings that wait for this shard, with the ticket of their turn.
+    /// Other shards that wait for this shard's disk writes, each with the ticket to release.
     pub siblings: Vec<(usize, Ticket)>,
 }
 
-struct WaitingTurn {
+struct TurnAwaitingDisk {
     number: u32,
     began: Now,
     ticket: Ticket,
     connections: Vec<u32>,
 }
 
-impl Storing {
+impl SessionWriteWaits {
     pub fn is_waiting(&self) -> bool {
         !self.turns.is_empty()
     }
 
-    pub fn new(is_on: bool) -> Storing {
-        Storing { is_on, ..Storing::default() }
+    pub fn new(is_on: bool) -> SessionWriteWaits {
+        SessionWriteWaits { is_on, ..SessionWriteWaits::default() }
     }
 }
 
 impl Worker {
-    /// Returns a ticket that ends when the changes of this turn are on disk, also those in the siblings.
+    /// Returns a ticket that is released when this loop iteration's changes are on disk, including those in other shards.
     pub(super) fn ticket_of_turn(&mut self) -> Ticket {
-        *self.storing.ticket.get_or_insert_with(|| self.shard.tickets().hold(None))
+        *self.storing.ticket.get_or_insert_with(|| self.shard.tickets().add_hold(None))
     }
 
-    /// Sends the frames of this turn to the siblings, and writes what has changed of sessions.
+    /// Sends this loop iteration's frames to the other shards, and writes the session changes to disk.
     pub(super) fn store_sessions(&mut self, now: Now) {
         let has_waiting = !self.effects.unstored.is_empty() || self.storing.ticket.is_some();
         let siblings = if has_waiting { self.effects.siblings_with_frames() } else { Vec::new() };
@@ -62,9 +62,9 @@ impl Worker {
         }
         self.storing.last_turn = self.storing.last_turn % (u32::MAX - 1) + 1;
         let number = self.storing.last_turn;
-        let ticket = self.storing.ticket.take().unwrap_or_else(|| self.shard.tickets().hold(None));
+        let ticket = self.storing.ticket.take().unwrap_or_else(|| self.shard.tickets().add_hold(None));
         for sibling in &siblings {
-            self.shard.tickets().hold(Some(ticket));
+            self.shard.tickets().add_hold(Some(ticket));
             let message = ShardMessage::AwaitStoring { from: self.number, ticket };
             self.effects.siblings[*sibling].sender.send(message);
         }
@@ -73,16 +73,16 @@ impl Worker {
         for at in &connections {
             self.effects.output(ConnId(*at)).stored_after = StoredAfter(number);
         }
-        self.storing.turns.push_back(WaitingTurn { number, began: now, ticket, connections });
+        self.storing.turns.push_back(TurnAwaitingDisk { number, began: now, ticket, connections });
     }
 
-    /// Ends connections that have waited too long, as the disk fails or hangs. Their answers are lost, so the clients try again.
-    pub(super) fn end_unstored(&mut self, now: Now) {
+    /// Closes connections that waited too long for a failed or hung disk. Their responses are lost, so the clients retry.
+    pub(super) fn close_overdue_disk_waits(&mut self, now: Now) {
         let mut overdue = Vec::new();
         let limit_ms = if self.shared.disk.is_stuck() { short_wait_ms } else { long_wait_ms };
         for turn in &self.storing.turns {
             let waited = now.since(turn.began);
-            overdue.extend(self.waiting_for(turn).filter(|at| {
+            overdue.extend(self.connections_waiting_for(turn).filter(|at| {
                 let limit = self.conns.get(*at as usize).map(|conn| conn.listener.zone.session_quorum_wait);
                 limit.is_some_and(|limit| waited > limit_ms(limit))
             }));
@@ -92,18 +92,18 @@ impl Worker {
         }
     }
 
-    /// The connections of a turn that still wait for it. The others have ended, and may be other ones by now.
-    fn waiting_for<'a>(&'a self, turn: &'a WaitingTurn) -> impl Iterator<Item = u32> + 'a {
+    /// Returns the connections that still wait for this turn's disk write. The slots of closed connections may be reused.
+    fn connections_waiting_for<'a>(&'a self, turn: &'a TurnAwaitingDisk) -> impl Iterator<Item = u32> + 'a {
         let waits = |at: &u32| self.effects.outs[*at as usize].stored_after == StoredAfter(turn.number);
         turn.connections.iter().copied().filter(waits)
     }
 
-    /// Sessions of this shard on disk, and connections that wait for it.
+    /// Returns metrics of this shard's stored sessions and of the connections that wait for the disk.
     pub(super) fn durable_sessions(&self, now: Now) -> StoredSessions {
         let Gauges { sessions_stored: sessions, session_log_bytes: log_bytes, .. } = self.shard.gauges();
-        let (mut waiting, mut waiting_ms) = self.shard.log_waits(now);
+        let (mut waiting, mut waiting_ms) = self.shard.log_wait_stats(now);
         for turn in &self.storing.turns {
-            let count = self.waiting_for(turn).count() as u64;
+            let count = self.connections_waiting_for(turn).count() as u64;
             if count > 0 {
                 (waiting, waiting_ms) = (waiting + count, waiting_ms.max(now.since(turn.began)));
             }
@@ -119,15 +119,15 @@ impl Worker {
         }
     }
 
-    /// Writes what has changed of sessions since the last call.
+    /// Writes the session changes made since the last call to the session log.
     pub(super) fn write_session_log(&mut self) {
-        if let Some(entry) = self.shard.log_sessions() {
+        if let Some(entry) = self.shard.take_session_changes() {
             self.shared.session_logs.write(self.number, entry);
         }
     }
 
-    /// Releases a hold of a shard when all awaited changes here are on disk. Mostly there are none: then the release is sent at once,
-    /// also while the disk fails.
+    /// Releases `shard`'s wait on `ticket` when all awaited session changes of this shard are on disk. Usually none is
+    /// pending: then the release is sent at once, even if the disk is failing.
     fn release_when_stored(&self, shard: usize, ticket: Ticket) {
         let (asked, own) = (&self.effects.siblings[shard].sender, &self.effects.siblings[self.number].sender);
         let changes = self.shard.awaited_changes();
@@ -141,18 +141,18 @@ impl Worker {
         }));
     }
 
-    /// So many awaited changes are on disk.
-    pub(super) fn changes_stored(&mut self, changes: u64) {
+    /// Records that the first `changes` awaited session changes are on disk.
+    pub(super) fn record_changes_stored(&mut self, changes: u64) {
         self.storing.stored = self.storing.stored.max(changes);
     }
 
-    /// Sends the outputs of the turns whose tickets have ended. Turns end in their order, as an output knows only its latest one.
+    /// Sends the outputs whose disk writes have finished. Turns finish in order, as an output records only its latest turn.
     pub(super) fn end_stored_turns(&mut self) {
         while let Some(turn) =
             self.storing.turns.pop_front_if(|turn| !self.shard.tickets().is_held(turn.ticket))
         {
             for at in turn.connections {
-                // The connection may be another one by now, which waits for a later turn or for none.
+                // The slot may belong to another connection by now, which waits for a later disk write or for none.
                 let output = self.effects.output(ConnId(at));
                 if output.stored_after == StoredAfter(turn.number) {
                     output.stored_after = StoredAfter::NOTHING;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The last quarter of a budget is kept for clients that hold at most this much.
+/// The last quarter of a budget is reserved for clients that hold at most this many bytes.
 const MODEST_BYTES: usize = 72 << 10;
 
-/// A number of bytes.
+/// A memory budget in bytes, which many clients share.
 pub struct Budget {
     bytes_max: usize,
     used: Arc<AtomicUsize>,
@@ -17,14 +17,14 @@ impl Budget {
         Budget { bytes_max, used: Arc::default() }
     }
 
-    /// Lends bytes to a client that has `held` already. A client gets an eighth of the budget, or one larger item.
-    pub fn lend(&self, bytes: usize, held: usize) -> Option<Lease> {
+    /// Reserves bytes for a client that already has `held` bytes. A client gets an eighth of the budget, or one larger item.
+    pub fn try_reserve(&self, bytes: usize, held: usize) -> Option<BudgetLease> {
         let limit = if held + bytes <= MODEST_BYTES { self.bytes_max } else { self.bytes_max / 4 * 3 };
         if held > self.bytes_max / 8 || self.used() + bytes > limit {
             return None;
         }
         self.used.fetch_add(bytes, Relaxed);
-        Some(Lease { bytes, used: self.used.clone() })
+        Some(BudgetLease { bytes, used: self.used.clone() })
     }
 
     pub fn used(&self) -> usize {
@@ -32,35 +32,36 @@ impl Budget {
     }
 }
 
-/// A part of a [`Budget`].
-pub struct Lease {
+/// Bytes reserved from a [`Budget`]. Dropping the lease returns them.
+pub struct BudgetLease {
     bytes: usize,
     used: Arc<AtomicUsize>,
 }
 
-impl Lease {
+impl BudgetLease {
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-impl Drop for Lease {
+impl Drop for BudgetLease {
     fn drop(&mut self) {
         self.used.fetch_sub(self.bytes, Relaxed);
     }
 }
 
-/// A payload with its topic, shared by the queues, downloads and values that have it.
+/// A payload with its topic, shared by notification queues, downloads and stored `/ps` values.
 pub struct Body {
     pub topic: Box<str>,
     pub payload: Box<[u8]>,
-    pub lease: Lease,
+    pub lease: BudgetLease,
 }
 
 impl Body {
     pub fn new(topic: &str, payload: &[u8], budget: &Budget, held: usize) -> Option<Arc<Body>> {
-        // The holder has an entry of its own, often with the topic as its key.
-        let lease = budget.lend(256 + 2 * topic.len() + payload.len(), held)?;
+        // The topic is counted twice: the queue or map that holds the body has its own entry, often with the topic as the
+        // key.
+        let lease = budget.try_reserve(256 + 2 * topic.len() + payload.len(), held)?;
         Some(Arc::new(Body { topic: topic.into(), payload: payload.into(), lease }))
     }
 }
@@ -72,9 +73,9 @@ mod tests {
     #[test]
     fn greedy_clients_leave_capacity_for_modest_ones() {
         let budget = Budget::new(8 << 20);
-        assert!(budget.lend(1, 2 << 20).is_none());
-        let greedy: Vec<Lease> = std::iter::from_fn(|| budget.lend(1 << 20, 0)).collect();
-        let modest: Vec<Lease> = std::iter::from_fn(|| budget.lend(1 << 10, 0)).collect();
+        assert!(budget.try_reserve(1, 2 << 20).is_none());
+        let greedy: Vec<BudgetLease> = std::iter::from_fn(|| budget.try_reserve(1 << 20, 0)).collect();
+        let modest: Vec<BudgetLease> = std::iter::from_fn(|| budget.try_reserve(1 << 10, 0)).collect();
         assert_eq!((greedy.len(), modest.len()), (6, 2048));
         drop((greedy, modest));
         assert_eq!(budget.used(), 0);

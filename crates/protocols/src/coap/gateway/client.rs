@@ -8,33 +8,35 @@ use std::hash::BuildHasher;
 use mqtt::packet::AckKind;
 use mqtt::{Now, Reason};
 
-use super::budget::Lease;
+use super::budget::BudgetLease;
 use super::downloads::Downloads;
 use super::exchange::{Exchange, Resource, Root};
 use super::observation::Observation;
 use super::observations::Observations;
-use super::peers::Unconfirmed;
-use super::resources::{Progress, Resources, Sequel, login_refusal, refusal};
+use super::peers::SentNonNotification;
+use super::resources::{
+    ExchangeProgress, ResourceOperations, StepAfterApproval, login_refusal_code, refusal_code,
+};
 use super::responder::Responder;
-use super::turn::Turn;
+use super::turn::ClientEnvironment;
 use super::uploads::Uploads;
-use super::values::Owner;
+use super::values::ValueOwner;
 use crate::coap::code;
 use crate::coap::message::{Header, Kind};
 use crate::datagram::Peer;
 use crate::session::{Event, Request};
 
-/// A client without observations ends this long after its last request.
+/// The session of a client without observations ends this long after its last request.
 const IDLE_MS: u64 = 20_000;
 const EXCHANGES_MAX: usize = 1024;
 
 /// A keyed hash of client id, user name, password and the DTLS credential.
 pub type Identity = (u64, u64);
 
-/// The state that an idle client needs.
+/// A client of the CoAP gateway. The state that only a busy client needs is in `work`.
 pub struct Client {
     pub identity: Identity,
-    /// A keyed hash of its mount point, from the login on; 0 without one.
+    /// A keyed hash of the client's mount point, set at the login; 0 if there is no mount point.
     scope: u64,
     /// The peer of the latest request.
     peer: Peer,
@@ -43,16 +45,16 @@ pub struct Client {
     requests: u32,
     packet_id: u16,
     observations: Observations,
-    /// During an input, [`Client::run`] lends this to the other methods.
-    work: Option<Box<Work>>,
+    /// `None` while the client is idle. [`Client::run_command`] takes this state out and passes it to the other methods.
+    work: Option<Box<BusyState>>,
 }
 
 /// The state of a busy client.
 #[derive(Default)]
-struct Work {
-    waiting: VecDeque<(Exchange, Lease)>,
-    /// Publishes under `/mqtt`, or one exchange of another kind.
-    asked: VecDeque<Asked>,
+struct BusyState {
+    waiting: VecDeque<(Exchange, BudgetLease)>,
+    /// Requests that wait for the broker's answer: several publishes under `/mqtt`, or one request of another kind.
+    asked: VecDeque<ForwardedRequest>,
     exchange_bytes: usize,
     uploads: Uploads,
     downloads: Downloads,
@@ -60,20 +62,20 @@ struct Work {
     ended: Vec<Observation>,
 }
 
-struct Asked {
+struct ForwardedRequest {
     exchange: Exchange,
-    lease: Lease,
+    lease: BudgetLease,
     packet_id: u16,
-    sequel: Sequel,
+    sequel: StepAfterApproval,
 }
 
-/// A reason for a client to act.
+/// An input of a client: a request, a reply, an event from the broker, or a timer.
 pub enum Input<'a> {
     Request(Exchange),
     /// The ACK or RST of a CON.
     Reply(&'a Peer, Header),
     /// The RST of a NON.
-    Reset(&'a Peer, Unconfirmed),
+    Reset(&'a Peer, SentNonNotification),
     Broker(Event<'a>),
     Timer,
 }
@@ -95,22 +97,22 @@ impl Client {
     }
 
     /// Handles an input, and returns the time for the next [`Input::Timer`].
-    pub fn run(&mut self, input: Input<'_>, turn: &mut Turn<'_>) -> Option<Now> {
+    pub fn run(&mut self, input: Input<'_>, turn: &mut ClientEnvironment<'_>) -> Option<Now> {
         let mut work = self.work.take().unwrap_or_default();
         match input {
-            Input::Request(exchange) => self.accept(exchange, &mut work, turn),
+            Input::Request(exchange) => self.enqueue_request(exchange, &mut work, turn),
             Input::Reply(from, reply) => {
-                work.responder.settle(from, reply.id, turn);
-                work.ended.extend(self.observations.settle(from, reply, &mut work.downloads, turn));
+                work.responder.handle_reply(from, reply.id, turn);
+                work.ended.extend(self.observations.handle_reply(from, reply, &mut work.downloads, turn));
             }
             Input::Reset(from, sent) => {
-                work.ended.extend(self.observations.reset(from, sent, &mut work.downloads, turn))
+                work.ended.extend(self.observations.handle_reset(from, sent, &mut work.downloads, turn))
             }
-            Input::Broker(event) => self.handle(event, &mut work, turn),
+            Input::Broker(event) => self.handle_broker_event(event, &mut work, turn),
             Input::Timer => self.expire(&mut work, turn),
         }
         if self.is_connected {
-            self.advance(&mut work, turn);
+            self.process_queues(&mut work, turn);
         }
         let transfers_at = [work.uploads.wake_at(), work.downloads.wake_at(), work.responder.wake_at()]
             .into_iter()
@@ -125,31 +127,31 @@ impl Client {
         [transfers_at, observations_at, self.ends_at()].into_iter().flatten().min()
     }
 
-    /// The time at which the session ends, unless something keeps it open.
+    /// The time at which the idle session ends. `None` before the login, or while a request or an observation is open.
     pub fn ends_at(&self) -> Option<Now> {
         (self.is_connected && self.work.is_none() && self.observations.is_empty())
             .then(|| self.used_at.plus(IDLE_MS))
     }
 
     /// Returns whether a request without a password may use this session. A back end may have chosen the mount point by the address.
-    pub fn is_open_to(&self, peer: &Peer) -> bool {
+    pub fn allows_without_password(&self, peer: &Peer) -> bool {
         (self.is_connected && self.scope == 0) || self.peer.may_move_to(peer)
     }
 
-    pub fn requests(&self) -> u32 {
+    pub fn request_count(&self) -> u32 {
         self.requests
     }
 
     pub fn has_download(&self, peer: &Peer, resource: &Resource) -> bool {
-        self.work.as_ref().is_some_and(|work| work.downloads.has(peer, resource))
+        self.work.as_ref().is_some_and(|work| work.downloads.contains(peer, resource))
     }
 
     /// Refuses the open requests after the broker has ended the session.
-    pub fn end(self, reason: Reason, turn: &mut Turn<'_>) {
+    pub fn end(self, reason: Reason, turn: &mut ClientEnvironment<'_>) {
         let mut work = self.work.unwrap_or_default();
-        let code = if self.is_connected { refusal(reason) } else { login_refusal(reason) };
-        for Asked { exchange, .. } in &work.asked {
-            // The message may have been published, so its duplicate must not be.
+        let code = if self.is_connected { refusal_code(reason) } else { login_refusal_code(reason) };
+        for ForwardedRequest { exchange, .. } in &work.asked {
+            // The message may have been published already, so remember the response: a duplicate must not be published.
             work.responder.respond(exchange, exchange.header.response(code), &self.observations, turn);
         }
         for (exchange, _) in &work.waiting {
@@ -159,7 +161,12 @@ impl Client {
         self.observations.end(reason, &mut work.downloads, turn);
     }
 
-    fn accept(&mut self, exchange: Exchange, work: &mut Work, turn: &mut Turn<'_>) {
+    fn enqueue_request(
+        &mut self,
+        exchange: Exchange,
+        work: &mut BusyState,
+        turn: &mut ClientEnvironment<'_>,
+    ) {
         self.used_at = turn.now;
         let waiting = work.waiting.iter().map(|(exchange, _)| exchange);
         if waiting.chain(work.asked.iter().map(|asked| &asked.exchange)).any(|open| open.key == exchange.key)
@@ -170,21 +177,27 @@ impl Client {
         let budget = if self.is_connected {
             &shared.incoming
         } else {
-            &shared.strangers[shared.seed.hash_one(exchange.peer.ip) as usize % shared.strangers.len()]
+            &shared.unverified[shared.seed.hash_one(exchange.peer.ip) as usize % shared.unverified.len()]
         };
-        match budget.lend(size_of::<Asked>() + exchange.datagram_bytes, work.exchange_bytes) {
+        match budget.try_reserve(size_of::<ForwardedRequest>() + exchange.datagram_bytes, work.exchange_bytes)
+        {
             Some(lease) if work.waiting.len() + work.asked.len() < EXCHANGES_MAX => {
                 self.requests = self.requests.wrapping_add(1);
                 work.exchange_bytes += lease.bytes();
-                push(&mut work.waiting, (exchange, lease));
+                push_back_compact(&mut work.waiting, (exchange, lease));
             }
-            // The device repeats a CON, which makes this back-pressure.
+            // Dropping a confirmable request acts as back-pressure, because the device retransmits it.
             _ if exchange.header.kind == Kind::Confirmable => {}
             _ => refuse(&exchange, code::UNAVAILABLE, turn),
         }
     }
 
-    fn handle(&mut self, event: Event<'_>, work: &mut Work, turn: &mut Turn<'_>) {
+    fn handle_broker_event(
+        &mut self,
+        event: Event<'_>,
+        work: &mut BusyState,
+        turn: &mut ClientEnvironment<'_>,
+    ) {
         match event {
             Event::Connected { mountpoint, .. } => {
                 self.is_connected = true;
@@ -202,19 +215,19 @@ impl Client {
                 ));
             }
             Event::Ack { kind: AckKind::Puback, packet_id, reason } => {
-                self.resume(packet_id, reason, work, turn)
+                self.handle_broker_answer(packet_id, reason, work, turn)
             }
             Event::Ack { kind: AckKind::Pubrel, packet_id, .. } => {
-                turn.ask(Request::Ack { kind: AckKind::Pubcomp, packet_id })
+                turn.send_to_broker(Request::Ack { kind: AckKind::Pubcomp, packet_id })
             }
             Event::Subscribed { packet_id, outcome } => {
-                self.resume(packet_id, outcome.err().unwrap_or(Reason::Success), work, turn)
+                self.handle_broker_answer(packet_id, outcome.err().unwrap_or(Reason::Success), work, turn)
             }
             _ => {}
         }
     }
 
-    fn expire(&mut self, work: &mut Work, turn: &mut Turn<'_>) {
+    fn expire(&mut self, work: &mut BusyState, turn: &mut ClientEnvironment<'_>) {
         while let Some(gone) = self.observations.retransmit(&self.peer, &mut work.downloads, turn) {
             work.ended.push(gone);
         }
@@ -225,65 +238,77 @@ impl Client {
         }
     }
 
-    /// Begins the requests whose turn has come, and sends notifications.
-    fn advance(&mut self, work: &mut Work, turn: &mut Turn<'_>) {
-        while (!work.ended.is_empty() || work.may_begin()) && turn.fx.has_capacity(turn.session) {
+    /// Starts the queued requests that may start now, and sends notifications.
+    fn process_queues(&mut self, work: &mut BusyState, turn: &mut ClientEnvironment<'_>) {
+        while (!work.ended.is_empty() || work.may_start_next_request()) && turn.fx.has_capacity(turn.session)
+        {
             if let Some(ended) = work.ended.pop() {
-                turn.ask(Request::Unsubscribe {
+                turn.send_to_broker(Request::Unsubscribe {
                     packet_id: self.next_packet_id(),
                     filter: &ended.resource.topic,
                 });
             } else if let Some((mut exchange, lease)) = work.waiting.pop_front() {
                 if self.peer != exchange.peer {
                     self.peer = exchange.peer;
-                    turn.fx.follow(turn.session, &self.peer);
+                    turn.fx.move_session(turn.session, &self.peer);
                 }
-                let progress = self.resources(work).begin(&mut exchange, turn).unwrap_or_else(Progress::Code);
-                self.proceed(exchange, lease, progress, work, turn);
+                let progress =
+                    self.resources(work).begin(&mut exchange, turn).unwrap_or_else(ExchangeProgress::Code);
+                self.respond_or_wait(exchange, lease, progress, work, turn);
             }
         }
         // No notification may overtake the response to its registration.
-        if !matches!(work.asked.front(), Some(Asked { sequel: Sequel::Observe, .. })) {
+        if !matches!(work.asked.front(), Some(ForwardedRequest { sequel: StepAfterApproval::Observe, .. })) {
             self.observations.send(&mut work.downloads, turn);
         }
     }
 
-    fn resume(&mut self, packet_id: u16, verdict: Reason, work: &mut Work, turn: &mut Turn<'_>) {
+    fn handle_broker_answer(
+        &mut self,
+        packet_id: u16,
+        verdict: Reason,
+        work: &mut BusyState,
+        turn: &mut ClientEnvironment<'_>,
+    ) {
         let index = work.asked.iter().position(|asked| asked.packet_id == packet_id);
-        if let Some(Asked { exchange, lease, sequel, .. }) = index.and_then(|index| work.asked.remove(index))
+        if let Some(ForwardedRequest { exchange, lease, sequel, .. }) =
+            index.and_then(|index| work.asked.remove(index))
         {
             let progress = self.resources(work).resume(&exchange, sequel, verdict, turn);
-            self.proceed(exchange, lease, progress, work, turn);
+            self.respond_or_wait(exchange, lease, progress, work, turn);
         }
     }
 
-    fn proceed(
+    fn respond_or_wait(
         &self,
         exchange: Exchange,
-        lease: Lease,
-        progress: Progress,
-        work: &mut Work,
-        turn: &mut Turn<'_>,
+        lease: BudgetLease,
+        progress: ExchangeProgress,
+        work: &mut BusyState,
+        turn: &mut ClientEnvironment<'_>,
     ) {
         let response = match progress {
-            Progress::Asked(sequel) => {
-                return push(&mut work.asked, Asked { exchange, lease, packet_id: self.packet_id, sequel });
+            ExchangeProgress::Asked(sequel) => {
+                return push_back_compact(
+                    &mut work.asked,
+                    ForwardedRequest { exchange, lease, packet_id: self.packet_id, sequel },
+                );
             }
-            Progress::Code(code) => exchange.response(code, turn.fx.zone()),
-            Progress::Response(response) => response,
+            ExchangeProgress::Code(code) => exchange.response(code, turn.fx.zone()),
+            ExchangeProgress::Response(response) => response,
         };
         work.exchange_bytes -= lease.bytes();
         work.responder.respond(&exchange, response, &self.observations, turn);
     }
 
-    fn resources<'a>(&'a mut self, work: &'a mut Work) -> Resources<'a> {
-        let Work { uploads, downloads, ended, asked, .. } = work;
-        // Refused requests use up ids too, so the count can come round to a publish that still waits.
+    fn resources<'a>(&'a mut self, work: &'a mut BusyState) -> ResourceOperations<'a> {
+        let BusyState { uploads, downloads, ended, asked, .. } = work;
+        // Refused requests use up packet ids too, so the counter can wrap to the id of a publish that is still pending.
         let mut packet_id = self.next_packet_id();
         while asked.iter().any(|asked| asked.packet_id == packet_id) {
             packet_id = self.next_packet_id();
         }
-        Resources {
+        ResourceOperations {
             owner: self.owner(),
             packet_id,
             observations: &mut self.observations,
@@ -298,13 +323,13 @@ impl Client {
         self.packet_id
     }
 
-    fn owner(&self) -> Owner {
-        Owner { id: self.identity.0, scope: self.scope }
+    fn owner(&self) -> ValueOwner {
+        ValueOwner { id: self.identity.0, scope: self.scope }
     }
 }
 
-impl Work {
-    fn may_begin(&self) -> bool {
+impl BusyState {
+    fn may_start_next_request(&self) -> bool {
         let is_publish =
             |exchange: &Exchange| exchange.header.code == code::PUT && exchange.resource.root == Root::Mqtt;
         self.waiting.front().is_some_and(|(next, _)| {
@@ -313,8 +338,8 @@ impl Work {
     }
 }
 
-/// Most clients have one request at a time, and a queue would start with space for four.
-fn push<T>(queue: &mut VecDeque<T>, item: T) {
+/// Appends without spare capacity: most clients have one request at a time, and a new queue would allocate four slots.
+fn push_back_compact<T>(queue: &mut VecDeque<T>, item: T) {
     if queue.is_empty() {
         queue.reserve_exact(1);
     }
@@ -322,6 +347,9 @@ fn push<T>(queue: &mut VecDeque<T>, item: T) {
 }
 
 /// Answers a request that has had no effect, so that its duplicate may try again.
-fn refuse(exchange: &Exchange, code: u8, turn: &mut Turn<'_>) {
-    turn.fx.send(&exchange.peer, &turn.shared.peers.encode(&exchange.peer, exchange.header.response(code)));
+fn refuse(exchange: &Exchange, code: u8, turn: &mut ClientEnvironment<'_>) {
+    turn.fx.send(
+        &exchange.peer,
+        &turn.shared.peers.encode_response(&exchange.peer, exchange.header.response(code)),
+    );
 }

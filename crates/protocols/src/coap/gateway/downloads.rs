@@ -1,4 +1,4 @@
-//! The bodies that a client fetches by Block2. Each stays the same from its first block to its last.
+//! The bodies that a client fetches in blocks (Block2). A body does not change between its first and its last block.
 
 use std::sync::Arc;
 
@@ -6,51 +6,51 @@ use mqtt::Now;
 
 use super::budget::Body;
 use super::exchange::{Exchange, Resource, Root};
-use super::turn::Turn;
+use super::turn::ClientEnvironment;
 use crate::coap::block::Block;
 use crate::coap::code;
 use crate::coap::duplicates::Key;
 use crate::coap::message::{CoapOption, Message};
 use crate::coap::retransmission::TRANSMIT_SPAN_MS;
 use crate::datagram::Peer;
-use crate::session::Loss;
+use crate::session::LossReason;
 
 const DOWNLOADS_MAX: usize = 64;
-/// Longer than all retransmissions of a notification with the first block.
+/// The lifetime of an unused download: longer than all retransmissions of the notification with its first block.
 const LIFETIME_MS: u64 = 100_000;
-/// A client that knows no blocks never asks for the second, and should soon get its next short notification.
+/// A short wait: a client without block support never asks for the second block, and should soon get its next notification.
 const SECOND_BLOCK_WAIT_MS: u64 = 4_000;
-/// The last copy of a request for a block leaves at the end of the span, which begins when the block before has arrived.
+/// The wait for the next block request. Its last retransmission comes a whole transmit span after the previous block.
 const NEXT_BLOCK_WAIT_MS: u64 = TRANSMIT_SPAN_MS + 5_000;
 
 /// The downloads of a client, the oldest first.
 #[derive(Default)]
 pub struct Downloads(Vec<Download>);
 
-/// A body as a response carries it.
+/// A body with its content format, ready to be put into a response.
 #[derive(Clone)]
-pub struct Content {
+pub struct ResponseContent {
     pub body: Arc<Body>,
     pub format: u16,
-    /// Unlike a value, a notification is lost if the client does not fetch it.
+    /// A notification is lost if the client does not fetch all its blocks. A stored value can be read again.
     pub is_notification: bool,
 }
 
 struct Download {
     peer: Peer,
     resource: Resource,
-    version: Version,
-    /// The bytes that were sent without a gap.
+    version: TaggedContent,
+    /// The number of bytes from the start of the body that were sent without a gap.
     sent: usize,
     is_requested: bool,
     used_at: Now,
-    /// The request for the last block of this or the previous body. It may come again after the next body has begun.
-    ending: Option<(Key, Version)>,
+    /// The request for the last block of this or the previous body. Its duplicate may arrive after the next body has begun.
+    ending: Option<(Key, TaggedContent)>,
 }
 
 #[derive(Clone)]
-struct Version {
-    content: Content,
+struct TaggedContent {
+    content: ResponseContent,
     etag: [u8; 4],
 }
 
@@ -59,10 +59,10 @@ impl Downloads {
     pub fn begin(
         &mut self,
         response: Message,
-        content: Content,
+        content: ResponseContent,
         first: Block,
         (peer, resource): (&Peer, &Resource),
-        turn: &mut Turn<'_>,
+        turn: &mut ClientEnvironment<'_>,
     ) -> Message {
         if content.body.payload.len() <= first.size() && first.number == 0 {
             return response
@@ -73,7 +73,7 @@ impl Downloads {
             old.resource == *resource
                 && (old.peer == *peer || (old.version.content.is_notification && content.is_notification))
         };
-        let (mut ending, mut etag) = (None, (turn.shared.random.number() as u32).to_be_bytes());
+        let (mut ending, mut etag) = (None, (turn.shared.random.next_u64() as u32).to_be_bytes());
         for mut old in self.0.extract_if(.., |old| is_replaced(old)) {
             ending = old.ending.take();
             if Arc::ptr_eq(&old.version.content.body, &content.body) && !content.is_notification {
@@ -84,9 +84,9 @@ impl Downloads {
         if self.0.len() == DOWNLOADS_MAX {
             self.0.remove(self.0.iter().position(Download::is_complete).unwrap_or(0)).end(turn);
         }
-        *turn.shared.peers.block_sender(peer) = turn.session;
-        let version = Version { content, etag };
-        let response = version.fill(response, first);
+        *turn.shared.peers.last_block_sender_mut(peer) = turn.session;
+        let version = TaggedContent { content, etag };
+        let response = version.write_block(response, first);
         let (peer, resource, sent) = (*peer, resource.clone(), first.next().offset());
         self.0.push(Download {
             peer,
@@ -101,23 +101,24 @@ impl Downloads {
     }
 
     /// Answers a request for a block, if it belongs to a download.
-    pub fn serve(&mut self, exchange: &Exchange, now: Now) -> Option<Message> {
+    pub fn serve_block(&mut self, exchange: &Exchange, now: Now) -> Option<Message> {
         let Exchange { peer, resource, key, .. } = exchange;
         let block = exchange.block2?;
         let has_moved =
             |download: &Download| download.resource == *resource && download.peer.may_move_to(peer);
         let index = self.position(peer, resource).or_else(|| self.0.iter().rposition(has_moved))?;
         let download = &mut self.0[index];
-        // Block 0 asks for the present value, or is a ping. Only an unfinished notification has no other source.
+        // A request for block 0 asks for the current value, or is a ping. Only an unfinished notification is served from
+        // here.
         if block.number == 0 && (resource.root == Root::Ps || download.is_complete()) {
             return None;
         }
-        if !exchange.accepts(download.version.content.format) {
+        if !exchange.accepts_format(download.version.content.format) {
             return Some(exchange.header.response(code::NOT_ACCEPTABLE));
         }
         let response = exchange.header.response(code::CONTENT);
         if let Some((_, version)) = download.ending.as_ref().filter(|(last, _)| last == key) {
-            return Some(version.fill(response, block));
+            return Some(version.write_block(response, block));
         }
         (download.used_at, download.is_requested) = (now, true);
         if !download.is_complete() && block.offset() <= download.sent {
@@ -126,15 +127,15 @@ impl Downloads {
                 download.ending = Some((*key, download.version.clone()));
             }
         }
-        Some(download.version.fill(response, block))
+        Some(download.version.write_block(response, block))
     }
 
-    pub fn has(&self, peer: &Peer, resource: &Resource) -> bool {
+    pub fn contains(&self, peer: &Peer, resource: &Resource) -> bool {
         self.position(peer, resource).is_some()
     }
 
-    /// Notes that the first block has arrived.
-    pub fn confirm(&mut self, peer: &Peer, resource: &Resource, body: &Arc<Body>, now: Now) {
+    /// Records that the peer has acknowledged the first block.
+    pub fn confirm_first_block(&mut self, peer: &Peer, resource: &Resource, body: &Arc<Body>, now: Now) {
         if let Some(download) = self
             .0
             .iter_mut()
@@ -150,14 +151,14 @@ impl Downloads {
     }
 
     /// The time until which a download delays the next notification of its resource, which has `blocks` blocks.
-    pub fn delay(&self, peer: &Peer, resource: &Resource, blocks: usize) -> Option<Now> {
+    pub fn delays_notification_until(&self, peer: &Peer, resource: &Resource, blocks: usize) -> Option<Now> {
         let download = &self.0[self.position(peer, resource)?];
         let wait_ms =
             if download.is_requested || blocks > 1 { NEXT_BLOCK_WAIT_MS } else { SECOND_BLOCK_WAIT_MS };
         (!download.is_complete()).then(|| download.used_at.plus(wait_ms))
     }
 
-    pub fn expire(&mut self, turn: &mut Turn<'_>) {
+    pub fn expire(&mut self, turn: &mut ClientEnvironment<'_>) {
         let now = turn.now;
         self.0
             .extract_if(.., |download| now.since(download.used_at) >= LIFETIME_MS)
@@ -178,22 +179,22 @@ impl Download {
         self.sent >= self.version.content.body.payload.len()
     }
 
-    fn end(self, turn: &mut Turn<'_>) {
+    fn end(self, turn: &mut ClientEnvironment<'_>) {
         if self.version.content.is_notification && !self.is_complete() {
-            turn.report(&self.version.content.body.topic, Loss::Expired);
+            turn.report_dropped(&self.version.content.body.topic, LossReason::Expired);
         }
     }
 }
 
-impl Version {
-    fn fill(&self, mut response: Message, block: Block) -> Message {
-        let Content { body, format, .. } = &self.content;
-        let Some((block, payload)) = block.cut(&body.payload) else {
+impl TaggedContent {
+    fn write_block(&self, mut response: Message, block: Block) -> Message {
+        let ResponseContent { body, format, .. } = &self.content;
+        let Some((block, payload)) = block.slice_body(&body.payload) else {
             response.header.code = code::BAD_OPTION;
             return response;
         };
         response
-            .with(CoapOption::ETag, &self.etag)
+            .with_option(CoapOption::ETag, &self.etag)
             .with_number(CoapOption::ContentFormat, u32::from(*format))
             .with_block(CoapOption::Block2, block)
             .with_number(CoapOption::Size2, u32::try_from(body.payload.len()).ok())

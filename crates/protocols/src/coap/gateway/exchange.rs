@@ -17,11 +17,11 @@ use crate::session::Login;
 
 pub const LINK_FORMAT: u16 = 40;
 pub const OCTET_STREAM: u16 = 42;
-/// The formats of values: bytes, EXI and JSON.
+/// The content formats that a stored value may have: octet stream, EXI and JSON.
 const VALUE_FORMATS: [u16; 3] = [OCTET_STREAM, 47, 50];
-/// Tells concurrent uploads apart (RFC 9175).
+/// The Request-Tag option, which distinguishes concurrent uploads (RFC 9175).
 const REQUEST_TAG: CoapOption = CoapOption::Unknown(292);
-/// The bytes of a PUBLISH beside its topic and its payload, at most.
+/// Maximum number of bytes of a PUBLISH in addition to its topic and its payload.
 const PUBLISH_OVERHEAD: usize = 10;
 
 /// A request that has no response yet.
@@ -40,7 +40,7 @@ pub struct Exchange {
     pub size1: Option<u32>,
     pub tag: Option<u64>,
     pub payload: Vec<u8>,
-    /// The outcomes of If-Match and If-None-Match.
+    /// Whether If-Match and If-None-Match allow the request when the resource exists, and when it does not.
     accepts_present: bool,
     accepts_absent: bool,
 }
@@ -59,7 +59,7 @@ pub enum Operation {
 }
 
 impl Exchange {
-    /// The caller moves the payload in when it no longer needs the message.
+    /// Creates an exchange with an empty payload. The caller moves the payload in when it no longer needs the message.
     pub fn new(
         peer: Peer,
         key: Key,
@@ -68,23 +68,23 @@ impl Exchange {
         datagram_bytes: usize,
         seed: Seed,
     ) -> Exchange {
-        let (header, block1) = (message.header, message.block(CoapOption::Block1));
-        let first = |option| message.values(option).next();
+        let (header, block1) = (message.header, message.block_option(CoapOption::Block1));
+        let first = |option| message.option_values(option).next();
         let accepts_absent = first(CoapOption::IfMatch).is_none();
-        let has_match = accepts_absent || message.values(CoapOption::IfMatch).any(<[u8]>::is_empty);
+        let has_match = accepts_absent || message.option_values(CoapOption::IfMatch).any(<[u8]>::is_empty);
         Exchange {
             peer,
             key,
             header,
             datagram_bytes,
             resource,
-            observe: message.number(CoapOption::Observe),
-            format: message.format(),
-            accept: message.number(CoapOption::Accept).and_then(|format| format.try_into().ok()),
-            max_age: message.number(CoapOption::MaxAge).unwrap_or(60),
+            observe: message.option_number(CoapOption::Observe),
+            format: message.content_format(),
+            accept: message.option_number(CoapOption::Accept).and_then(|format| format.try_into().ok()),
+            max_age: message.option_number(CoapOption::MaxAge).unwrap_or(60),
             block1,
-            block2: message.block(CoapOption::Block2),
-            size1: message.number(CoapOption::Size1),
+            block2: message.block_option(CoapOption::Block2),
+            size1: message.option_number(CoapOption::Size1),
             tag: first(REQUEST_TAG).map(|tag| seed.hash_one(tag)),
             accepts_present: has_match && first(CoapOption::IfNoneMatch).is_none(),
             accepts_absent,
@@ -92,7 +92,7 @@ impl Exchange {
         }
     }
 
-    /// Returns the operation, or the code of the refusal.
+    /// Returns the requested operation, or the response code that refuses the request.
     pub fn operation(&self, zone: &Zone) -> Result<Operation, u8> {
         let Resource { root, topic } = &self.resource;
         let operation = match (self.header.code, root) {
@@ -111,16 +111,19 @@ impl Exchange {
         };
         let is_valid = match (root, operation) {
             (Root::Ps, _) => is_value_name(topic, zone),
-            (_, Operation::Publish) => fits(topic, zone) && topic::valid_name(topic, zone.max_topic_levels),
+            (_, Operation::Publish) => {
+                is_acceptable_topic(topic, zone) && topic::valid_name(topic, zone.max_topic_levels)
+            }
             (_, Operation::Observe) => {
-                fits(topic, zone) && ParsedFilter::parse(topic, zone.max_topic_levels).is_some()
+                is_acceptable_topic(topic, zone)
+                    && ParsedFilter::parse(topic, zone.max_topic_levels).is_some()
             }
             _ => true,
         };
         match operation {
             _ if !is_valid => Err(code::BAD_REQUEST),
             _ if *root == Root::Mqtt && !self.accepts_present => Err(code::PRECONDITION_FAILED),
-            // EMQ X 4.4 answers so, where the standard has 4.15.
+            // EMQ X 4.4 answers 5.00 for an unsupported format, although the standard prescribes 4.15.
             Operation::Store(format) if !VALUE_FORMATS.contains(&format) => Err(code::INTERNAL_ERROR),
             _ if self.payload.len().max(self.size1.unwrap_or(0) as usize) > self.payload_bytes_max(zone) => {
                 Err(code::TOO_LARGE)
@@ -129,14 +132,14 @@ impl Exchange {
         }
     }
 
-    /// The refusal under `/ps` that follows from the format of the topic, or from its absence.
-    pub fn conflict(&self, operation: Operation, stored: Option<u16>) -> Option<u8> {
+    /// Returns the error code, if any, for a request under `/ps`. `stored` is the topic's format, or `None` if it is absent.
+    pub fn conflict_code(&self, operation: Operation, stored: Option<u16>) -> Option<u8> {
         match (operation, stored) {
             (_, Some(_)) if !self.accepts_present => Some(code::PRECONDITION_FAILED),
             (_, None) if !self.accepts_absent => Some(code::PRECONDITION_FAILED),
             (Operation::Create, _) | (Operation::Store(_), None) => None,
             (_, None) => Some(code::NOT_FOUND),
-            (_, Some(stored)) if !self.accepts(stored) => Some(code::NOT_ACCEPTABLE),
+            (_, Some(stored)) if !self.accepts_format(stored) => Some(code::NOT_ACCEPTABLE),
             (_, Some(stored)) => self
                 .format
                 .is_some_and(|format| format != stored && format != LINK_FORMAT)
@@ -144,8 +147,8 @@ impl Exchange {
         }
     }
 
-    /// Returns whether the response may have this format. Only that to a GET has content.
-    pub fn accepts(&self, format: u16) -> bool {
+    /// Returns whether the response may have this content format. Only the response to a GET has content.
+    pub fn accepts_format(&self, format: u16) -> bool {
         self.header.code != code::GET || self.accept.is_none_or(|wanted| wanted == format)
     }
 
@@ -158,7 +161,7 @@ impl Exchange {
     }
 
     /// Reads the payload `<name>;ct=42`, and returns the name and the format of the new topic.
-    pub fn link(&self, zone: &Zone) -> Option<(String, u16)> {
+    pub fn parse_link_payload(&self, zone: &Zone) -> Option<(String, u16)> {
         let (name, format) =
             str::from_utf8(&self.payload).ok()?.trim().strip_prefix('<')?.split_once(">;ct=")?;
         let topic = format!("{}/{}", self.resource.topic, percent_decode(name)?);
@@ -166,7 +169,7 @@ impl Exchange {
         is_valid.then_some((topic, format.trim_matches('"').parse().ok()?))
     }
 
-    /// The response without content. It follows from the code alone, so a duplicate gets the same.
+    /// Builds a response without content. The response depends only on the code, so a duplicate request gets the same one.
     pub fn response(&self, code: u8, zone: &Zone) -> Message {
         let block1 = self.block1.filter(|_| code::is_success(code));
         let response = self.header.response(code).with_block(CoapOption::Block1, block1);
@@ -176,12 +179,12 @@ impl Exchange {
             }
             code::CREATED => {
                 let topic = match self.format {
-                    Some(LINK_FORMAT) => self.link(zone).map(|(topic, _)| topic),
+                    Some(LINK_FORMAT) => self.parse_link_payload(zone).map(|(topic, _)| topic),
                     _ => Some(self.resource.topic.to_string()),
                 };
                 // The whole path is one option, as in 4.4, and an option of this kind has at most 255 bytes.
                 match topic.map(|topic| format!("/ps/{topic}")).filter(|path| path.len() <= 255) {
-                    Some(path) => response.with(CoapOption::LocationPath, path.as_bytes()),
+                    Some(path) => response.with_option(CoapOption::LocationPath, path.as_bytes()),
                     None => response,
                 }
             }
@@ -205,9 +208,9 @@ pub enum Root {
 }
 
 impl Resource {
-    /// Reads the path, or returns the code of the refusal. As in 4.4, empty segments at the end do not count.
-    pub fn of(message: &Message) -> Result<Resource, u8> {
-        let mut segments = message.values(CoapOption::UriPath);
+    /// Parses the path, or returns the error response code. As in EMQ X 4.4, empty segments at the end are ignored.
+    pub fn from_message(message: &Message) -> Result<Resource, u8> {
+        let mut segments = message.option_values(CoapOption::UriPath);
         let root = match segments.next() {
             Some(b"mqtt") => Root::Mqtt,
             Some(b"ps") => Root::Ps,
@@ -220,26 +223,28 @@ impl Resource {
     }
 }
 
-/// Reads `c`, `u` and `p` from the query. The last of each counts, and other words are ignored.
-pub fn login(message: &Message) -> Option<Login<'_>> {
+/// Reads the query parameters `c` (client id), `u` (user name) and `p` (password). The last of each counts; others are
+/// ignored.
+pub fn parse_login(message: &Message) -> Option<Login<'_>> {
     let word = |name: &[u8; 2]| {
-        message.values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(name)).last()
+        message.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(name)).last()
     };
     let client_id = str::from_utf8(word(b"c=")?).ok()?;
     let username = word(b"u=").map(str::from_utf8).transpose().ok()?;
     Some(Login { client_id, username, password: word(b"p="), version: "1", ..Login::default() })
 }
 
-/// Returns whether the broker takes a packet with this text as its topic.
-fn fits(topic: &str, zone: &Zone) -> bool {
+/// Returns whether the broker accepts a packet with this text as its topic.
+fn is_acceptable_topic(topic: &str, zone: &Zone) -> bool {
     topic.len() + 2 * PUBLISH_OVERHEAD <= packet_bytes_max(zone)
         && !topic.contains('\0')
         && !(zone.strict_mode && topic::has_discouraged_characters(topic))
 }
 
-/// The name of a value also serves as a filter, where a prefix such as `$share/` would make the ACL judge another topic.
+/// Checks a topic under `/ps`. It also serves as a filter, where a prefix such as `$share/` would make the ACL check another
+/// topic.
 fn is_value_name(topic: &str, zone: &Zone) -> bool {
-    fits(topic, zone)
+    is_acceptable_topic(topic, zone)
         && topic::valid_name(topic, zone.max_topic_levels)
         && ParsedFilter::parse(topic, None).is_some_and(|parsed| parsed.filter() == topic)
 }

@@ -1,4 +1,4 @@
-//! The CoAP gateway. It finds the client of each datagram, logs new clients in, and answers strangers and duplicates.
+//! The CoAP gateway. It finds the client of each datagram, logs new clients in, and answers unverified peers and duplicates.
 
 mod budget;
 mod client;
@@ -25,21 +25,22 @@ use crate::coap::code;
 use crate::coap::message::{self, CoapOption, Header, Kind, Message, Refusal};
 use crate::datagram::{Effects, Machine, Peer};
 use crate::seed::Seed;
-use crate::session::{End, Event, Login, SessionId};
+use crate::session::{EndReason, Event, Login, SessionId};
 use crate::timers::Timers;
 use client::{Client, Identity, Input};
 use exchange::{Exchange, LINK_FORMAT, Resource};
-use turn::{Shared, Turn};
+use turn::{ClientEnvironment, GatewayTables};
 
 const TIMERS_PER_CALL: usize = 1024;
 
-/// The machine of the plugin `emqx_coap`.
+/// The state machine of the plugin `emqx_coap`.
 pub struct Gateway {
     clients: Slab<Client>,
-    /// The clients by their identity. Another password is another client, which ends the first only if its login succeeds.
+    /// The clients by identity. A different password makes a new client, which replaces the old one only if its login
+    /// succeeds.
     index: HashTable<SessionId>,
     timers: Timers,
-    shared: Shared,
+    shared: GatewayTables,
 }
 
 impl Gateway {
@@ -49,12 +50,12 @@ impl Gateway {
             clients: Slab::new(),
             index: HashTable::new(),
             timers: Timers::default(),
-            shared: Shared::new(seed),
+            shared: GatewayTables::new(seed),
         }
     }
 
-    /// Passes a request to its client, or returns the response or the code of the refusal.
-    fn request(
+    /// Passes a request to its client, or returns an immediate response or an error response code.
+    fn handle_request(
         &mut self,
         from: &Peer,
         message: Message,
@@ -62,35 +63,42 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) -> Result<Option<Message>, u8> {
-        if message.values(CoapOption::UriPath).eq([&b".well-known"[..], b"core"]) {
-            return discovery(&message).map(Some);
+        if message.option_values(CoapOption::UriPath).eq([&b".well-known"[..], b"core"]) {
+            return discovery_response(&message).map(Some);
         }
         // Simple firmware sends the same bytes from each new socket or DTLS association. They are new messages (§4.5, §9.1.1).
         let endpoint = Peer { credential: from.association.map(Into::into), ..*from };
         let key = self.shared.duplicates.key(&endpoint, datagram).bound_to_port();
-        let mut exchange =
-            Exchange::new(*from, key, Resource::of(&message)?, &message, datagram.len(), self.shared.seed);
-        let Some(login) = exchange::login(&message) else {
-            // As in 4.4, the receiver of a first block needs no query for the others.
-            let session = *self.shared.peers.block_sender(from);
+        let mut exchange = Exchange::new(
+            *from,
+            key,
+            Resource::from_message(&message)?,
+            &message,
+            datagram.len(),
+            self.shared.seed,
+        );
+        let Some(login) = exchange::parse_login(&message) else {
+            // As in EMQ X 4.4, a peer that got the first block may ask for later blocks without the login query.
+            let session = *self.shared.peers.last_block_sender_mut(from);
             let client = self
                 .clients
                 .get(session.0 as usize)
                 .filter(|client| client.has_download(from, &exchange.resource));
             client.filter(|_| exchange.wants_later_block()).ok_or(code::BAD_REQUEST)?;
-            self.run(session, Input::Request(exchange), now, fx);
+            self.run_client(session, Input::Request(exchange), now, fx);
             return Ok(None);
         };
         let identity = self.identity(from, &login);
         let is_sender = |client: &Client| {
-            client.identity == identity && (login.password.is_some() || client.is_open_to(from))
+            client.identity == identity && (login.password.is_some() || client.allows_without_password(from))
         };
         let known =
             self.index.find(identity.0, |session| is_sender(&self.clients[session.0 as usize])).copied();
-        exchange.key =
-            exchange.key.after(known.map_or(0, |session| self.clients[session.0 as usize].requests()));
+        exchange.key = exchange
+            .key
+            .with_message_count(known.map_or(0, |session| self.clients[session.0 as usize].request_count()));
         if message.header.code == code::GET {
-            // A registration has ended with its session, and its duplicate begins a new one.
+            // An observation ends with its session, so a duplicate of its registration starts a new observation.
             if known.is_none() {
                 self.shared.duplicates.forget(exchange.key);
             }
@@ -102,7 +110,7 @@ impl Gateway {
         }
         let session = known.map_or_else(|| self.log_in(from, identity, &login, now, fx), Ok)?;
         exchange.payload = message.into_payload();
-        self.run(session, Input::Request(exchange), now, fx);
+        self.run_client(session, Input::Request(exchange), now, fx);
         Ok(None)
     }
 
@@ -122,28 +130,29 @@ impl Gateway {
         fx: &mut dyn Effects,
     ) -> Result<SessionId, u8> {
         let session = SessionId(self.clients.vacant_key() as u32);
-        fx.open(session, from, login).map_err(resources::login_refusal)?;
+        fx.open(session, from, login).map_err(resources::login_refusal_code)?;
         self.clients.insert(Client::new(identity, *from, now));
         self.index.insert_unique(identity.0, session, |session| self.clients[session.0 as usize].identity.0);
         Ok(session)
     }
 
-    fn reply(&mut self, from: &Peer, reply: Header, now: Now, fx: &mut dyn Effects) {
-        if let Some(session) = self.shared.peers.take_awaited(from, reply.id) {
-            self.run(session, Input::Reply(from, reply), now, fx);
+    fn handle_reply(&mut self, from: &Peer, reply: Header, now: Now, fx: &mut dyn Effects) {
+        if let Some(session) = self.shared.peers.take_reply_waiter(from, reply.id) {
+            self.run_client(session, Input::Reply(from, reply), now, fx);
         } else if let Some(sent) =
-            self.shared.peers.unconfirmed(reply.id).filter(|_| reply.kind == Kind::Reset)
+            self.shared.peers.find_non_notification(reply.id).filter(|_| reply.kind == Kind::Reset)
         {
-            self.run(sent.session, Input::Reset(from, sent), now, fx);
+            self.run_client(sent.session, Input::Reset(from, sent), now, fx);
         }
     }
 
-    fn run(&mut self, session: SessionId, input: Input<'_>, now: Now, fx: &mut dyn Effects) {
+    fn run_client(&mut self, session: SessionId, input: Input<'_>, now: Now, fx: &mut dyn Effects) {
         let Some(client) = self.clients.get_mut(session.0 as usize) else { return };
-        let wake_at = client.run(input, &mut Turn { session, now, shared: &mut self.shared, fx });
+        let wake_at =
+            client.run(input, &mut ClientEnvironment { session, now, shared: &mut self.shared, fx });
         if client.ends_at().is_some_and(|at| at <= now) {
             self.remove(session);
-            fx.close(session, End::TimedOut);
+            fx.close(session, EndReason::TimedOut);
         } else if let Some(at) = wake_at {
             self.timers.wake_by(session.0, at);
         }
@@ -163,30 +172,32 @@ impl Machine for Gateway {
     fn receive(&mut self, from: &Peer, datagram: &[u8], now: Now, fx: &mut dyn Effects) {
         let message = match Message::parse_leniently(datagram) {
             Ok(message) => message,
-            Err(Refusal(Some(answer))) => return fx.answer(&answer),
+            Err(Refusal(Some(answer))) => return fx.answer_unverified(&answer),
             Err(Refusal(None)) => return,
         };
         let header = message.header;
         match header.kind {
-            Kind::Acknowledgement | Kind::Reset => self.reply(from, header, now, fx),
+            Kind::Acknowledgement | Kind::Reset => self.handle_reply(from, header, now, fx),
             _ if code::is_request(header.code) => {
                 if let Some(response) = self
-                    .request(from, message, datagram, now, fx)
+                    .handle_request(from, message, datagram, now, fx)
                     .unwrap_or_else(|code| Some(header.response(code)))
                 {
-                    fx.answer(&self.shared.peers.encode(from, response));
+                    fx.answer_unverified(&self.shared.peers.encode_response(from, response));
                 }
             }
             // The gateway sends no requests, so it expects no response.
-            Kind::Confirmable => fx.answer(&message::reset(header.id)),
+            Kind::Confirmable => fx.answer_unverified(&message::reset(header.id)),
             Kind::NonConfirmable => {}
         }
     }
 
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
-        let Event::Ended(reason) = event else { return self.run(session, Input::Broker(event), now, fx) };
+        let Event::Ended(reason) = event else {
+            return self.run_client(session, Input::Broker(event), now, fx);
+        };
         if let Some(client) = self.remove(session) {
-            client.end(reason, &mut Turn { session, now, shared: &mut self.shared, fx });
+            client.end(reason, &mut ClientEnvironment { session, now, shared: &mut self.shared, fx });
         }
     }
 
@@ -194,7 +205,7 @@ impl Machine for Gateway {
         self.shared.duplicates.expire(now);
         for _ in 0..TIMERS_PER_CALL {
             let Some(number) = self.timers.pop(now) else { return };
-            self.run(SessionId(number), Input::Timer, now, fx);
+            self.run_client(SessionId(number), Input::Timer, now, fx);
         }
     }
 
@@ -203,12 +214,13 @@ impl Machine for Gateway {
     }
 }
 
-/// The response of `/.well-known/core`. It needs no login, and is one byte shorter than the shortest request.
-fn discovery(request: &Message) -> Result<Message, u8> {
+/// The response of `/.well-known/core`. It needs no login, and is one byte shorter than the shortest request (no
+/// amplification).
+fn discovery_response(request: &Message) -> Result<Message, u8> {
     if request.header.code != code::GET {
         return Err(code::METHOD_NOT_ALLOWED);
     }
-    if request.number(CoapOption::Accept).is_some_and(|format| format != u32::from(LINK_FORMAT)) {
+    if request.option_number(CoapOption::Accept).is_some_and(|format| format != u32::from(LINK_FORMAT)) {
         return Err(code::NOT_ACCEPTABLE);
     }
     Ok(request

@@ -5,25 +5,25 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use super::budget::{Body, Lease};
-use super::downloads::{Content, Downloads};
+use super::budget::{Body, BudgetLease};
+use super::downloads::{Downloads, ResponseContent};
 use super::exchange::{Exchange, OCTET_STREAM, Resource};
-use super::flight::{Flight, Outcome, PING_COPY};
-use super::peers::Unconfirmed;
-use super::turn::Turn;
+use super::flight::{InflightConfirmable, PING_COPY, ReplyOutcome};
+use super::peers::SentNonNotification;
+use super::turn::ClientEnvironment;
 use crate::allowance::HEADER_BYTES;
 use crate::coap::block::Block;
 use crate::coap::code;
 use crate::coap::message::{self, CoapOption, Header, Kind, Message, Token};
-use crate::coap::retransmission::Step;
+use crate::coap::retransmission::RetransmitAction;
 use crate::datagram::Peer;
-use crate::session::Loss;
+use crate::session::LossReason;
 
-/// A NON observer gets a CON when it has been silent for this long and for this many notifications, or for a day (§4.5).
+/// An observer of NON messages gets a CON after this long and this many notifications without an ACK, or after a day (§4.5).
 const SILENCE_MS: u64 = 300_000;
 const SILENCE_NOTIFICATIONS: u8 = 20;
 const SILENCE_MS_MAX: u64 = 86_400_000;
-/// A CON with such a payload is hardly longer than a ping, and needs no allowance.
+/// A CON with at most this much payload is hardly longer than a ping, and is sent despite the amplification limit.
 const SMALL_PAYLOAD_BYTES: usize = 32;
 const CON_COPIES: usize = 5;
 
@@ -37,7 +37,7 @@ pub struct Observation {
     pub is_verified: bool,
     /// The Observe number of the response to the registration.
     pub first_sequence: u32,
-    /// The format of that response and of all notifications (§4.2).
+    /// The content format of the response to the registration, and of all notifications (§4.2).
     pub format: u16,
     next_sequence: u32,
     kind: Kind,
@@ -46,40 +46,40 @@ pub struct Observation {
     heard_at: Now,
     sent_since_heard: u8,
     backlog: Option<Box<Backlog>>,
-    pub lease: Lease,
+    pub lease: BudgetLease,
 }
 
 #[derive(Default)]
 struct Backlog {
     queue: VecDeque<Notification>,
     bytes: usize,
-    sent: Option<Sent>,
+    sent: Option<InflightNotification>,
 }
 
 struct Notification {
     body: Arc<Body>,
     arrival: u64,
-    _lease: Lease,
+    _lease: BudgetLease,
 }
 
-/// A CON without an answer.
-struct Sent {
-    flight: Flight,
-    /// `None` for a ping.
+/// A confirmable notification or ping that has no answer yet.
+struct InflightNotification {
+    flight: InflightConfirmable,
+    /// The notification that was sent; `None` for a ping.
     notification: Option<Notification>,
     allowance_bytes: usize,
 }
 
 /// The state of an observation after an input.
 #[derive(PartialEq, Eq)]
-pub enum Health {
+pub enum ObservationStatus {
     Alive,
     Gone,
 }
 
 impl Observation {
-    /// [`Observation::renew`] must follow.
-    pub fn new(exchange: &Exchange, subscription_id: u32, lease: Lease) -> Observation {
+    /// Creates an observation. The caller must call [`Observation::renew`] next.
+    pub fn new(exchange: &Exchange, subscription_id: u32, lease: BudgetLease) -> Observation {
         Observation {
             resource: exchange.resource.clone(),
             subscription_id,
@@ -100,10 +100,15 @@ impl Observation {
     }
 
     /// Applies a registration. A notification in flight returns to the queue, since its token or its number is outdated.
-    pub fn renew(&mut self, exchange: &Exchange, downloads: &mut Downloads, turn: &mut Turn<'_>) {
-        self.recall(downloads, turn);
+    pub fn renew(
+        &mut self,
+        exchange: &Exchange,
+        downloads: &mut Downloads,
+        turn: &mut ClientEnvironment<'_>,
+    ) {
+        self.requeue_inflight(downloads, turn);
         let Exchange { peer, header, .. } = *exchange;
-        // The address of a request may be forged, so only an ACK ends a silence.
+        // The address of a request may be forged, so only an ACK counts as a sign of life from a known peer.
         if self.peer != peer || self.next_sequence == 0 {
             (self.is_verified, self.heard_at, self.sent_since_heard) =
                 (peer.association.is_some(), turn.now, 0);
@@ -114,8 +119,9 @@ impl Observation {
         self.first_sequence = self.take_sequence();
     }
 
-    /// Queues a message. A full queue drops its oldest. `held` are the queued bytes of the client's other observations.
-    pub fn push(&mut self, topic: &str, payload: &[u8], held: usize, turn: &mut Turn<'_>) {
+    /// Queues a message. A full queue drops its oldest message. `held` is the bytes queued for the client's other
+    /// observations.
+    pub fn push(&mut self, topic: &str, payload: &[u8], held: usize, turn: &mut ClientEnvironment<'_>) {
         let zone = turn.fx.zone();
         let (length_max, bytes_max) =
             (zone.max_mqueue_len.unwrap_or(usize::MAX), zone.max_mqueue_bytes.unwrap_or(u64::MAX));
@@ -123,7 +129,7 @@ impl Observation {
         loop {
             let fits = backlog.queue.is_empty()
                 || (backlog.queue.len() < length_max && (backlog.bytes + payload.len()) as u64 <= bytes_max);
-            // The backlog of a dead observation must not stop the others.
+            // The backlog of a dead observation must not block the client's other observations.
             let held = if backlog.queue.is_empty() && payload.len() <= Block::FIRST.size() {
                 0
             } else {
@@ -134,25 +140,28 @@ impl Observation {
                 return backlog.queue.push_back(notification);
             }
             let Some(oldest) = backlog.pop() else { break };
-            turn.report(&oldest.body.topic, Loss::QueueFull);
+            turn.report_dropped(&oldest.body.topic, LossReason::QueueFull);
         }
-        turn.report(topic, Loss::QueueFull);
-        self.tidy();
+        turn.report_dropped(topic, LossReason::QueueFull);
+        self.free_empty_backlog();
     }
 
     pub fn queued_bytes(&self) -> usize {
         self.backlog.as_ref().map_or(0, |backlog| backlog.bytes)
     }
 
-    /// The number of arrival of the next notification, and the time from which it may be sent.
-    pub fn next(&self, downloads: &Downloads) -> Option<(u64, Now)> {
+    /// The arrival number of the next notification, and the earliest time at which it may be sent.
+    pub fn peek_next_notification(&self, downloads: &Downloads) -> Option<(u64, Now)> {
         let next = self.backlog.as_ref()?.queue.front()?;
         let blocks = next.body.payload.len().div_ceil(self.first_block().size());
-        Some((next.arrival, downloads.delay(&self.peer, &self.resource, blocks).unwrap_or_default()))
+        Some((
+            next.arrival,
+            downloads.delays_notification_until(&self.peer, &self.resource, blocks).unwrap_or_default(),
+        ))
     }
 
-    /// Sends the next notification, or a ping if the peer has to show first that it exists.
-    pub fn send(&mut self, downloads: &mut Downloads, turn: &mut Turn<'_>) {
+    /// Sends the next notification, or a ping if the peer must first prove that it receives at this address.
+    pub fn send(&mut self, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         let Some(mut backlog) = self.backlog.take() else { return };
         let silence_ms =
             if self.sent_since_heard < SILENCE_NOTIFICATIONS { SILENCE_MS_MAX } else { SILENCE_MS };
@@ -164,7 +173,7 @@ impl Observation {
         } else {
             (HEADER_BYTES + bytes) * if wants_ack { CON_COPIES } else { 1 }
         };
-        let is_allowed = cost == 0 || turn.shared.allowance.spend(self.peer.ip, cost, turn.now);
+        let is_allowed = cost == 0 || turn.shared.allowance.try_spend(self.peer.ip, cost, turn.now);
         let kind = if wants_ack || !is_allowed { Kind::Confirmable } else { Kind::NonConfirmable };
         let id = turn.shared.peers.next_id(&self.peer);
         let notification = if is_allowed || bytes <= SMALL_PAYLOAD_BYTES { backlog.pop() } else { None };
@@ -172,7 +181,8 @@ impl Observation {
             Some(Notification { body, .. }) => {
                 let message = Message::new(Header { kind, code: code::CONTENT, id, token: self.token })
                     .with_number(CoapOption::Observe, self.take_sequence());
-                let content = Content { body: body.clone(), format: self.format, is_notification: true };
+                let content =
+                    ResponseContent { body: body.clone(), format: self.format, is_notification: true };
                 downloads
                     .begin(message, content, self.first_block(), (&self.peer, &self.resource), turn)
                     .encode()
@@ -182,11 +192,14 @@ impl Observation {
         turn.fx.send(&self.peer, &datagram);
         if kind == Kind::Confirmable {
             let allowance_bytes = if is_allowed { cost } else { 0 };
-            backlog.sent =
-                Some(Sent { flight: Flight::new(self.peer, datagram, turn), notification, allowance_bytes });
+            backlog.sent = Some(InflightNotification {
+                flight: InflightConfirmable::new(self.peer, datagram, turn),
+                notification,
+                allowance_bytes,
+            });
         } else {
             let Observation { subscription_id, token, .. } = *self;
-            turn.shared.peers.note_unconfirmed(Unconfirmed {
+            turn.shared.peers.record_non_notification(SentNonNotification {
                 session: turn.session,
                 subscription_id,
                 id,
@@ -195,76 +208,78 @@ impl Observation {
             self.sent_since_heard = self.sent_since_heard.saturating_add(1);
         }
         self.backlog = Some(backlog);
-        self.tidy();
+        self.free_empty_backlog();
     }
 
     /// Returns whether a reply belongs to the CON in flight.
-    pub fn awaits(&self, from: &Peer, reply: Header) -> bool {
-        self.flight().is_some_and(|flight| flight.awaits(from, reply))
+    pub fn matches_reply(&self, from: &Peer, reply: Header) -> bool {
+        self.flight().is_some_and(|flight| flight.matches_reply(from, reply))
     }
 
-    /// Handles such a reply.
-    pub fn settle(
+    /// Handles the ACK or RST of the confirmable message in flight.
+    pub fn handle_reply(
         &mut self,
         from: &Peer,
         reply: Header,
         downloads: &mut Downloads,
-        turn: &mut Turn<'_>,
-    ) -> Health {
-        let Some(sent) = self.sent() else { return Health::Alive };
-        match (sent.flight.settle(reply, turn), &sent.notification) {
-            (Outcome::Open, _) => return Health::Alive,
-            (Outcome::Reset, Some(_)) => return Health::Gone,
-            (Outcome::Ignored, Some(notification)) => {
-                // The peer probably has the notification, but it may also be too long for the path.
-                turn.report(&notification.body.topic, Loss::Expired);
+        turn: &mut ClientEnvironment<'_>,
+    ) -> ObservationStatus {
+        let Some(sent) = self.inflight_mut() else { return ObservationStatus::Alive };
+        match (sent.flight.handle_reply(reply, turn), &sent.notification) {
+            (ReplyOutcome::Open, _) => return ObservationStatus::Alive,
+            (ReplyOutcome::Reset, Some(_)) => return ObservationStatus::Gone,
+            (ReplyOutcome::Ignored, Some(notification)) => {
+                // The peer probably has the notification, but the datagram may also be too large for the network path.
+                turn.report_dropped(&notification.body.topic, LossReason::Expired);
                 self.ignores_duplicates = true;
             }
-            (Outcome::Acknowledged, Some(_)) => (self.heard_at, self.sent_since_heard) = (turn.now, 0),
+            (ReplyOutcome::Acknowledged, Some(_)) => (self.heard_at, self.sent_since_heard) = (turn.now, 0),
             (_, None) => {}
         }
-        if let Some(Sent { notification: Some(notification), allowance_bytes, .. }) = self.take_sent(turn) {
-            downloads.confirm(from, &self.resource, &notification.body, turn.now);
+        if let Some(InflightNotification { notification: Some(notification), allowance_bytes, .. }) =
+            self.take_inflight(turn)
+        {
+            downloads.confirm_first_block(from, &self.resource, &notification.body, turn.now);
             if allowance_bytes > 0 {
                 turn.shared.allowance.refund(from.ip, allowance_bytes);
             }
         }
         (self.peer, self.is_verified) = (*from, true);
-        self.tidy();
-        Health::Alive
+        self.free_empty_backlog();
+        ObservationStatus::Alive
     }
 
     /// Repeats the CON in flight if that is due. `latest` is the peer of the client's latest request.
-    pub fn retransmit(&mut self, latest: &Peer, turn: &mut Turn<'_>) -> Health {
+    pub fn retransmit(&mut self, latest: &Peer, turn: &mut ClientEnvironment<'_>) -> ObservationStatus {
         let ping_copy = if self.ignores_duplicates { 2 } else { PING_COPY };
-        match self.sent().map(|sent| sent.flight.retransmit(latest, ping_copy, turn)) {
-            Some(Step::GiveUp) => Health::Gone,
-            _ => Health::Alive,
+        match self.inflight_mut().map(|sent| sent.flight.retransmit(latest, ping_copy, turn)) {
+            Some(RetransmitAction::GiveUp) => ObservationStatus::Gone,
+            _ => ObservationStatus::Alive,
         }
     }
 
     /// The time of the next retransmission, if a CON is in flight.
     pub fn retransmit_at(&self) -> Option<Now> {
-        self.flight().map(Flight::due)
+        self.flight().map(InflightConfirmable::retransmit_at)
     }
 
-    /// Tells the observer by a code of error that the observation has ended (§3.2).
-    pub fn send_end(&self, code: u8, turn: &mut Turn<'_>) {
+    /// Sends an error response code, which tells the observer that the observation has ended (§3.2).
+    pub fn send_end(&self, code: u8, turn: &mut ClientEnvironment<'_>) {
         let id = turn.shared.peers.next_id(&self.peer);
         let header = Header { kind: Kind::NonConfirmable, code, id, token: self.token };
         turn.fx.send(&self.peer, &Message::new(header).encode());
     }
 
-    /// Reports the notifications that the observer has not taken.
-    pub fn end(&mut self, loss: Loss, downloads: &mut Downloads, turn: &mut Turn<'_>) {
-        self.recall(downloads, turn);
+    /// Ends the observation, and reports its undelivered notifications as lost.
+    pub fn end(&mut self, loss: LossReason, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
+        self.requeue_inflight(downloads, turn);
         for notification in self.backlog.take().into_iter().flat_map(|backlog| backlog.queue) {
-            turn.report(&notification.body.topic, loss);
+            turn.report_dropped(&notification.body.topic, loss);
         }
     }
 
-    fn recall(&mut self, downloads: &mut Downloads, turn: &mut Turn<'_>) {
-        if let Some(notification) = self.take_sent(turn).and_then(|sent| sent.notification) {
+    fn requeue_inflight(&mut self, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
+        if let Some(notification) = self.take_inflight(turn).and_then(|sent| sent.notification) {
             downloads.withdraw(&self.resource, &notification.body);
             let backlog = self.backlog.get_or_insert_default();
             backlog.bytes += notification.body.lease.bytes();
@@ -272,19 +287,19 @@ impl Observation {
         }
     }
 
-    fn flight(&self) -> Option<&Flight> {
+    fn flight(&self) -> Option<&InflightConfirmable> {
         Some(&self.backlog.as_ref()?.sent.as_ref()?.flight)
     }
 
-    fn sent(&mut self) -> Option<&mut Sent> {
+    fn inflight_mut(&mut self) -> Option<&mut InflightNotification> {
         self.backlog.as_mut()?.sent.as_mut()
     }
 
-    fn take_sent(&mut self, turn: &mut Turn<'_>) -> Option<Sent> {
-        self.backlog.as_mut()?.sent.take().inspect(|sent| sent.flight.end(turn))
+    fn take_inflight(&mut self, turn: &mut ClientEnvironment<'_>) -> Option<InflightNotification> {
+        self.backlog.as_mut()?.sent.take().inspect(|sent| sent.flight.stop_awaiting_replies(turn))
     }
 
-    /// The option has 24 bits.
+    /// Returns the next Observe number. The numbers wrap, because the option has 24 bits.
     fn take_sequence(&mut self) -> u32 {
         let sequence = self.next_sequence;
         self.next_sequence = sequence % 0xFF_FFFF + 1;
@@ -295,7 +310,7 @@ impl Observation {
         Block { exponent: self.block_exponent, ..Block::FIRST }
     }
 
-    fn tidy(&mut self) {
+    fn free_empty_backlog(&mut self) {
         self.backlog.take_if(|backlog| backlog.queue.is_empty() && backlog.sent.is_none());
     }
 }
@@ -307,9 +322,14 @@ impl Backlog {
 }
 
 impl Notification {
-    fn new(topic: &str, payload: &[u8], held: usize, turn: &mut Turn<'_>) -> Option<Notification> {
+    fn new(
+        topic: &str,
+        payload: &[u8],
+        held: usize,
+        turn: &mut ClientEnvironment<'_>,
+    ) -> Option<Notification> {
         let shared = &mut *turn.shared;
-        let lease = shared.outgoing.lend(2 * size_of::<Notification>(), held)?;
+        let lease = shared.outgoing.try_reserve(2 * size_of::<Notification>(), held)?;
         let latest =
             shared.latest.upgrade().filter(|body| *body.topic == *topic && *body.payload == *payload);
         let body = latest.or_else(|| Body::new(topic, payload, &shared.outgoing, held))?;

@@ -1,4 +1,4 @@
-//! Message ids, and the way from a datagram without a client id to its client. One socket may have many clients.
+//! Message ids, and tables that find the client of a datagram without a client id. One socket may have many clients.
 
 use std::hash::BuildHasher;
 
@@ -12,19 +12,19 @@ const SLOTS: usize = 1 << 14;
 /// Only `awaited` grows. The other tables are indexed by a hash, so their answers are hints that the client has to check.
 pub struct Peers {
     seed: Seed,
-    /// Peers that share a counter only skip ids.
+    /// Counters of message ids, by a hash of the peer. Peers that share a counter merely skip some ids.
     counters: Vec<u16>,
-    /// The CONs in flight.
+    /// The session that waits for the ACK or RST of each confirmable message in flight.
     awaited: Map<(Peer, u16), SessionId>,
     /// Recent NON notifications, which an RST may refer to.
-    unconfirmed: Vec<Option<Unconfirmed>>,
-    /// The client that has last begun to send blocks to a peer.
+    unconfirmed: Vec<Option<SentNonNotification>>,
+    /// By a hash of the peer: the client that most recently began a block-wise download to that peer.
     block_senders: Vec<SessionId>,
 }
 
 /// A notification that was sent as NON.
 #[derive(Clone, Copy)]
-pub struct Unconfirmed {
+pub struct SentNonNotification {
     pub session: SessionId,
     pub subscription_id: u32,
     pub id: u16,
@@ -42,7 +42,7 @@ impl Peers {
         }
     }
 
-    /// The ids of a peer start at a secret number, and go on across its sessions.
+    /// Returns the next message id for a peer. The ids start at a secret number, and continue across the peer's sessions.
     pub fn next_id(&mut self, peer: &Peer) -> u16 {
         let hash = self.hash(peer);
         let counter = &mut self.counters[hash as usize % SLOTS];
@@ -51,34 +51,34 @@ impl Peers {
     }
 
     /// Encodes a response. A NON gets an id from the same sequence as the notifications.
-    pub fn encode(&mut self, to: &Peer, mut response: Message) -> Vec<u8> {
+    pub fn encode_response(&mut self, to: &Peer, mut response: Message) -> Vec<u8> {
         if let Header { kind: Kind::NonConfirmable, id, .. } = &mut response.header {
             *id = self.next_id(to);
         }
         response.encode()
     }
 
-    pub fn await_reply(&mut self, from: &Peer, id: u16, session: SessionId) {
+    pub fn register_reply_waiter(&mut self, from: &Peer, id: u16, session: SessionId) {
         self.awaited.insert((*from, id), session);
     }
 
     /// Ends the wait for an ACK or RST, and returns the client that waited.
-    pub fn take_awaited(&mut self, from: &Peer, id: u16) -> Option<SessionId> {
+    pub fn take_reply_waiter(&mut self, from: &Peer, id: u16) -> Option<SessionId> {
         if self.awaited.capacity() > 1024 + 8 * self.awaited.len() {
             self.awaited.shrink_to_fit();
         }
         self.awaited.remove(&(*from, id))
     }
 
-    pub fn note_unconfirmed(&mut self, sent: Unconfirmed) {
+    pub fn record_non_notification(&mut self, sent: SentNonNotification) {
         self.unconfirmed[usize::from(sent.id) % SLOTS] = Some(sent);
     }
 
-    pub fn unconfirmed(&self, id: u16) -> Option<Unconfirmed> {
+    pub fn find_non_notification(&self, id: u16) -> Option<SentNonNotification> {
         self.unconfirmed[usize::from(id) % SLOTS].filter(|sent| sent.id == id)
     }
 
-    pub fn block_sender(&mut self, peer: &Peer) -> &mut SessionId {
+    pub fn last_block_sender_mut(&mut self, peer: &Peer) -> &mut SessionId {
         let slot = self.hash(peer) as usize % SLOTS;
         &mut self.block_senders[slot]
     }

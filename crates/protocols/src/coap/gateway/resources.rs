@@ -1,23 +1,23 @@
-//! The operations of `/mqtt` and `/ps`: the request that each makes to the broker, and its response to the verdict.
+//! The operations of `/mqtt` and `/ps`: the request that each makes to the broker, and the CoAP response to the result.
 
 use mqtt::Reason;
 
-use super::downloads::{Content, Downloads};
+use super::downloads::{Downloads, ResponseContent};
 use super::exchange::{Exchange, OCTET_STREAM, Operation, Root};
 use super::observation::Observation;
 use super::observations::Observations;
-use super::turn::Turn;
+use super::turn::ClientEnvironment;
 use super::uploads::Uploads;
-use super::values::{Owner, Value};
+use super::values::{Value, ValueOwner};
 use crate::coap::block::Block;
 use crate::coap::code;
 use crate::coap::message::{CoapOption, Message};
 use crate::session::{Access, Request};
 
 /// The parts of a client that an operation works on.
-pub struct Resources<'a> {
-    pub owner: Owner,
-    /// For the next request to the broker.
+pub struct ResourceOperations<'a> {
+    pub owner: ValueOwner,
+    /// The packet id for the next request to the broker.
     pub packet_id: u16,
     pub observations: &'a mut Observations,
     pub uploads: &'a mut Uploads,
@@ -27,43 +27,48 @@ pub struct Resources<'a> {
 }
 
 /// The state of an exchange after a step.
-pub enum Progress {
+pub enum ExchangeProgress {
     /// The response has this code and no content.
     Code(u8),
     Response(Message),
-    /// The broker has got a request.
-    Asked(Sequel),
+    /// A request was sent to the broker, and the exchange waits for its answer.
+    Asked(StepAfterApproval),
 }
 
-/// The step that follows if the broker agrees.
-pub enum Sequel {
+/// The step of an exchange that follows if the broker accepts the request.
+pub enum StepAfterApproval {
     Publish,
-    /// Only a client with the right learns whether a topic exists, and which format it has.
+    /// Answer with this error code. The ACL is checked first: only an authorized client may learn a topic's existence or
+    /// format.
     Refuse(u8),
     Read,
     Observe,
     Store(Box<Value>),
     Create(Box<Value>),
     Delete,
-    /// As in 4.4, a DELETE takes along each topic whose name contains its own. The ACL decides about each.
+    /// As in EMQ X 4.4, a DELETE also removes each topic whose name contains the deleted name. The ACL is checked for each.
     DeleteAlso(String),
 }
 
-impl Resources<'_> {
+impl ResourceOperations<'_> {
     /// Takes the first step of an exchange. The error is the code of a response without content.
-    pub fn begin(mut self, exchange: &mut Exchange, turn: &mut Turn<'_>) -> Result<Progress, u8> {
+    pub fn begin(
+        mut self,
+        exchange: &mut Exchange,
+        turn: &mut ClientEnvironment<'_>,
+    ) -> Result<ExchangeProgress, u8> {
         let mut operation = exchange.operation(turn.fx.zone())?;
-        self.uploads.complete(exchange, turn)?;
+        self.uploads.assemble_body(exchange, turn)?;
         let is_registration = matches!(operation, Operation::Observe | Operation::Cancel);
-        // A late duplicate must neither revive an observation nor end its successor.
+        // A late duplicate must neither revive an ended observation nor cancel a newer one.
         if is_registration && turn.shared.duplicates.find(exchange.key, turn.now).is_some() {
             operation = Operation::Read;
         }
         if operation == Operation::Read
             && !is_registration
-            && let Some(response) = self.downloads.serve(exchange, turn.now)
+            && let Some(response) = self.downloads.serve_block(exchange, turn.now)
         {
-            return Ok(Progress::Response(response));
+            return Ok(ExchangeProgress::Response(response));
         }
         let topic = &*exchange.resource.topic;
         if operation == Operation::Cancel {
@@ -73,92 +78,99 @@ impl Resources<'_> {
         let is_value = exchange.resource.root == Root::Ps;
         let stored =
             is_value.then(|| turn.shared.values.find(self.owner, topic)).flatten().map(|value| value.format);
-        if is_value && let Some(code) = exchange.conflict(operation, stored) {
+        if is_value && let Some(code) = exchange.conflict_code(operation, stored) {
             self.authorize(topic, access, turn);
-            return Ok(Progress::Asked(Sequel::Refuse(code)));
+            return Ok(ExchangeProgress::Asked(StepAfterApproval::Refuse(code)));
         }
         let publish = Request::publish(topic, &exchange.payload, Some(self.packet_id));
         let sequel = match operation {
-            Operation::Read | Operation::Cancel if !is_value => return Ok(self.read(exchange, turn)),
+            Operation::Read | Operation::Cancel if !is_value => {
+                return Ok(self.respond_to_get(exchange, turn));
+            }
             Operation::Read | Operation::Cancel => {
                 self.authorize(topic, access, turn);
-                Sequel::Read
+                StepAfterApproval::Read
             }
             Operation::Observe => {
-                // An MQTT message has no format, so its observer may name any.
+                // An MQTT message has no content format, so the observer may ask for any format.
                 let format = stored.or(exchange.accept).unwrap_or(OCTET_STREAM);
                 self.observations.register(exchange, format, self.packet_id, self.downloads, turn)?;
-                Sequel::Observe
+                StepAfterApproval::Observe
             }
             Operation::Publish => {
-                turn.ask(publish);
-                Sequel::Publish
+                turn.send_to_broker(publish);
+                StepAfterApproval::Publish
             }
             Operation::Store(format) => {
-                let value = self.value(exchange, topic, format, &exchange.payload, turn)?;
-                turn.ask(publish);
-                Sequel::Store(value)
+                let value = self.reserve_value(exchange, topic, format, &exchange.payload, turn)?;
+                turn.send_to_broker(publish);
+                StepAfterApproval::Store(value)
             }
             Operation::Create => {
-                let (topic, format) = exchange.link(turn.fx.zone()).ok_or(code::BAD_REQUEST)?;
+                let (topic, format) = exchange.parse_link_payload(turn.fx.zone()).ok_or(code::BAD_REQUEST)?;
                 // A topic that exists keeps its payload.
                 let old = turn.shared.values.find(self.owner, &topic).map(|old| old.body.clone());
-                let value =
-                    self.value(exchange, &topic, format, old.as_ref().map_or(&[], |old| &old.payload), turn)?;
+                let value = self.reserve_value(
+                    exchange,
+                    &topic,
+                    format,
+                    old.as_ref().map_or(&[], |old| &old.payload),
+                    turn,
+                )?;
                 self.authorize(&topic, access, turn);
-                return Ok(Progress::Asked(Sequel::Create(value)));
+                return Ok(ExchangeProgress::Asked(StepAfterApproval::Create(value)));
             }
             Operation::Delete => {
                 self.authorize(topic, access, turn);
-                Sequel::Delete
+                StepAfterApproval::Delete
             }
         };
         exchange.payload = Vec::new();
-        Ok(Progress::Asked(sequel))
+        Ok(ExchangeProgress::Asked(sequel))
     }
 
-    /// Goes on after the verdict of the broker.
+    /// Continues an exchange after the broker has accepted or refused its request.
     pub fn resume(
         mut self,
         exchange: &Exchange,
-        sequel: Sequel,
+        sequel: StepAfterApproval,
         verdict: Reason,
-        turn: &mut Turn<'_>,
-    ) -> Progress {
+        turn: &mut ClientEnvironment<'_>,
+    ) -> ExchangeProgress {
         let (topic, values) = (&*exchange.resource.topic, &mut turn.shared.values);
         match sequel {
-            Sequel::DeleteAlso(other) => {
+            StepAfterApproval::DeleteAlso(other) => {
                 if !verdict.is_error() {
                     values.remove(self.owner, &other);
                 }
-                self.delete_next(topic, &other, turn)
+                self.authorize_next_delete(topic, &other, turn)
             }
-            Sequel::Observe if verdict.is_error() => {
+            StepAfterApproval::Observe if verdict.is_error() => {
                 let refused = self.observations.cancel(topic, self.downloads, turn);
-                // Only a renewal has had a subscription.
+                // Only a renewed observation already has a subscription that must be removed.
                 self.ended.extend(refused.filter(|observation| observation.first_sequence > 0));
-                Progress::Code(refusal(verdict))
+                ExchangeProgress::Code(refusal_code(verdict))
             }
-            _ if verdict.is_error() => Progress::Code(refusal(verdict)),
-            Sequel::Publish => Progress::Code(code::CHANGED),
-            Sequel::Refuse(code) => Progress::Code(code),
-            Sequel::Read | Sequel::Observe => self.read(exchange, turn),
-            Sequel::Store(value) => {
-                Progress::Code(if values.store(*value) { code::CHANGED } else { code::CREATED })
+            _ if verdict.is_error() => ExchangeProgress::Code(refusal_code(verdict)),
+            StepAfterApproval::Publish => ExchangeProgress::Code(code::CHANGED),
+            StepAfterApproval::Refuse(code) => ExchangeProgress::Code(code),
+            StepAfterApproval::Read | StepAfterApproval::Observe => self.respond_to_get(exchange, turn),
+            StepAfterApproval::Store(value) => {
+                ExchangeProgress::Code(if values.store(*value) { code::CHANGED } else { code::CREATED })
             }
-            Sequel::Create(value) => {
+            StepAfterApproval::Create(value) => {
                 values.store(*value);
-                Progress::Code(code::CREATED)
+                ExchangeProgress::Code(code::CREATED)
             }
-            Sequel::Delete => {
+            StepAfterApproval::Delete => {
                 values.remove(self.owner, topic);
-                self.delete_next(topic, "", turn)
+                self.authorize_next_delete(topic, "", turn)
             }
         }
     }
 
-    /// The response to a GET: the value under `/ps` while it is fresh, and otherwise no payload.
-    fn read(&mut self, exchange: &Exchange, turn: &mut Turn<'_>) -> Progress {
+    /// The response to a GET: the value under `/ps` if its Max-Age has not passed, and otherwise no payload.
+    fn respond_to_get(&mut self, exchange: &Exchange, turn: &mut ClientEnvironment<'_>) -> ExchangeProgress {
         let Exchange { peer, resource, .. } = exchange;
         let (sequence, format) =
             self.observations.first_response(exchange).filter(|_| exchange.observe == Some(0)).unzip();
@@ -167,10 +179,11 @@ impl Resources<'_> {
             && let Some(value) = turn.shared.values.find(self.owner, &resource.topic)
             && let Some(seconds) = value.seconds_left(turn.now)
         {
-            let content = Content { body: value.body.clone(), format: value.format, is_notification: false };
+            let content =
+                ResponseContent { body: value.body.clone(), format: value.format, is_notification: false };
             let (response, block) =
                 (response.with_number(CoapOption::MaxAge, seconds), exchange.block2.unwrap_or(Block::FIRST));
-            return Progress::Response(self.downloads.begin(
+            return ExchangeProgress::Response(self.downloads.begin(
                 response,
                 content,
                 block,
@@ -182,19 +195,19 @@ impl Resources<'_> {
             response.header.code = code::NO_CONTENT;
         }
         if exchange.wants_later_block() {
-            Progress::Code(code::INCOMPLETE)
+            ExchangeProgress::Code(code::INCOMPLETE)
         } else {
-            Progress::Response(response.with_number(CoapOption::ContentFormat, format.map(u32::from)))
+            ExchangeProgress::Response(response.with_number(CoapOption::ContentFormat, format.map(u32::from)))
         }
     }
 
-    fn value(
+    fn reserve_value(
         &self,
         exchange: &Exchange,
         topic: &str,
         format: u16,
         payload: &[u8],
-        turn: &mut Turn<'_>,
+        turn: &mut ClientEnvironment<'_>,
     ) -> Result<Box<Value>, u8> {
         let body =
             turn.shared.values.reserve(self.owner, topic, payload, turn.now).ok_or(code::UNAVAILABLE)?;
@@ -207,21 +220,26 @@ impl Resources<'_> {
         }))
     }
 
-    fn delete_next(&self, text: &str, after: &str, turn: &mut Turn<'_>) -> Progress {
+    fn authorize_next_delete(
+        &self,
+        text: &str,
+        after: &str,
+        turn: &mut ClientEnvironment<'_>,
+    ) -> ExchangeProgress {
         let Some(other) = turn.shared.values.next_containing(self.owner, text, after) else {
-            return Progress::Code(code::DELETED);
+            return ExchangeProgress::Code(code::DELETED);
         };
         self.authorize(&other, Access::Publish, turn);
-        Progress::Asked(Sequel::DeleteAlso(other))
+        ExchangeProgress::Asked(StepAfterApproval::DeleteAlso(other))
     }
 
-    fn authorize(&self, topic: &str, access: Access, turn: &mut Turn<'_>) {
-        turn.ask(Request::Authorize { packet_id: self.packet_id, topic, access });
+    fn authorize(&self, topic: &str, access: Access, turn: &mut ClientEnvironment<'_>) {
+        turn.send_to_broker(Request::Authorize { packet_id: self.packet_id, topic, access });
     }
 }
 
 /// The response code for a request that the broker has refused.
-pub fn refusal(reason: Reason) -> u8 {
+pub fn refusal_code(reason: Reason) -> u8 {
     match reason {
         Reason::NotAuthorized | Reason::Banned => code::FORBIDDEN,
         Reason::PacketTooLarge => code::TOO_LARGE,
@@ -235,7 +253,7 @@ pub fn refusal(reason: Reason) -> u8 {
 }
 
 /// The response code for a refused login.
-pub fn login_refusal(reason: Reason) -> u8 {
+pub fn login_refusal_code(reason: Reason) -> u8 {
     match reason {
         Reason::BadUserNameOrPassword
         | Reason::NotAuthorized

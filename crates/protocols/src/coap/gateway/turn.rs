@@ -1,4 +1,4 @@
-//! The state that all clients share, and the view of one client on it.
+//! The state that all CoAP clients share, and a client's access to that state while it handles an input.
 
 use std::sync::Weak;
 
@@ -7,25 +7,25 @@ use mqtt::{Now, QoS};
 use super::budget::{Body, Budget};
 use super::peers::Peers;
 use super::values::Values;
-use crate::allowance::Allowance;
+use crate::allowance::AmplificationLimiter;
 use crate::coap::duplicates::Duplicates;
 use crate::datagram::Effects;
 use crate::seed::{Random, Seed};
-use crate::session::{Loss, Request, SessionId};
+use crate::session::{LossReason, Request, SessionId};
 
 /// The tables of the gateway, apart from its clients.
-pub struct Shared {
+pub struct GatewayTables {
     pub seed: Seed,
     pub random: Random,
     pub duplicates: Duplicates,
     pub peers: Peers,
-    pub allowance: Allowance,
+    pub allowance: AmplificationLimiter,
     pub values: Values,
-    /// Requests that wait for a login. An IP address can use only one of these.
-    pub strangers: [Budget; 8],
-    /// Open requests and unfinished uploads.
+    /// Memory budgets for requests that wait for a login. Each IP address uses only one of the budgets.
+    pub unverified: [Budget; 8],
+    /// The memory budget for open requests and unfinished uploads.
     pub incoming: Budget,
-    /// Notifications that wait or are being downloaded.
+    /// The memory budget for notifications that are queued or being downloaded.
     pub outgoing: Budget,
     pub observations: Budget,
     /// The latest message, so that all its observers share one copy.
@@ -34,16 +34,16 @@ pub struct Shared {
     pub arrivals: u64,
 }
 
-impl Shared {
-    pub fn new(seed: Seed) -> Shared {
-        Shared {
+impl GatewayTables {
+    pub fn new(seed: Seed) -> GatewayTables {
+        GatewayTables {
             seed,
             random: Random::new(seed),
             duplicates: Duplicates::new(seed),
             peers: Peers::new(seed),
-            allowance: Allowance::new(seed),
+            allowance: AmplificationLimiter::new(seed),
             values: Values::new(seed),
-            strangers: std::array::from_fn(|_| Budget::new(4 << 20)),
+            unverified: std::array::from_fn(|_| Budget::new(4 << 20)),
             incoming: Budget::new(256 << 20),
             outgoing: Budget::new(256 << 20),
             observations: Budget::new(256 << 20),
@@ -53,20 +53,20 @@ impl Shared {
     }
 }
 
-/// The world of a client while it handles one input.
-pub struct Turn<'a> {
+/// Everything that a client needs from outside while it handles one input: its session, the time, shared tables, effects.
+pub struct ClientEnvironment<'a> {
     pub session: SessionId,
     pub now: Now,
-    pub shared: &'a mut Shared,
+    pub shared: &'a mut GatewayTables,
     pub fx: &'a mut dyn Effects,
 }
 
-impl Turn<'_> {
-    pub fn ask(&mut self, request: Request<'_>) {
+impl ClientEnvironment<'_> {
+    pub fn send_to_broker(&mut self, request: Request<'_>) {
         self.fx.request(self.session, request);
     }
 
-    pub fn report(&mut self, topic: &str, loss: Loss) {
-        self.ask(Request::Dropped { topic, qos: QoS::AtMostOnce, loss });
+    pub fn report_dropped(&mut self, topic: &str, loss: LossReason) {
+        self.send_to_broker(Request::Dropped { topic, qos: QoS::AtMostOnce, loss });
     }
 }

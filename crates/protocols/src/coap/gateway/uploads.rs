@@ -2,10 +2,10 @@
 
 use mqtt::Now;
 
-use super::budget::Lease;
+use super::budget::BudgetLease;
 use super::exchange::{Exchange, Resource};
-use super::turn::Turn;
-use crate::coap::block::Assembly;
+use super::turn::ClientEnvironment;
+use crate::coap::block::BlockAssembly;
 use crate::coap::code;
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
 use crate::datagram::Peer;
@@ -20,14 +20,15 @@ struct Upload {
     peer: Peer,
     resource: Resource,
     tag: Option<u64>,
-    assembly: Assembly,
+    assembly: BlockAssembly,
     expires_at: Now,
-    lease: Lease,
+    lease: BudgetLease,
 }
 
 impl Uploads {
-    /// Gives a request its whole body as the payload. The error is the code to answer with, which is 2.31 before the last block.
-    pub fn complete(&mut self, exchange: &mut Exchange, turn: &Turn<'_>) -> Result<(), u8> {
+    /// Adds a block; after the last block the request's payload is the whole body. The error is the response code, 2.31
+    /// until then.
+    pub fn assemble_body(&mut self, exchange: &mut Exchange, turn: &ClientEnvironment<'_>) -> Result<(), u8> {
         let Some(block) = exchange.block1 else { return Ok(()) };
         let Exchange { peer, tag, ref resource, .. } = *exchange;
         let is_same = |upload: &Upload| upload.resource == *resource && upload.tag == tag;
@@ -52,7 +53,7 @@ impl Uploads {
         }
         let held = self.0.iter().map(|upload| upload.lease.bytes()).sum();
         let bytes = size_of::<Upload>() + resource.topic.len() + assembly.bytes();
-        let lease = turn.shared.incoming.lend(bytes, held).ok_or(code::UNAVAILABLE)?;
+        let lease = turn.shared.incoming.try_reserve(bytes, held).ok_or(code::UNAVAILABLE)?;
         let expires_at = turn.now.plus(EXCHANGE_LIFETIME_MS);
         self.0.push(Upload { peer, resource: resource.clone(), tag, assembly, expires_at, lease });
         Err(code::CONTINUE)

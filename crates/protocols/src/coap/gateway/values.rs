@@ -1,4 +1,4 @@
-//! The topics under `/ps` with their last values. They live in the memory of one node, apart from retained messages.
+//! The topics under `/ps` with their last values. They are kept in the memory of one node, separate from retained messages.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,26 +20,26 @@ pub struct Values {
     purge_at: Now,
 }
 
-/// A client as the user of values.
+/// Identifies a client that reads or stores values under `/ps`.
 #[derive(Clone, Copy)]
-pub struct Owner {
+pub struct ValueOwner {
     pub id: u64,
     /// Clients with different mount points have different scopes, and so different topics.
     pub scope: u64,
 }
 
-/// The state of a topic.
+/// The last value of a topic under `/ps`.
 #[derive(Clone)]
 pub struct Value {
     pub body: Arc<Body>,
     pub format: u16,
     pub max_age: u32,
     pub stored_at: Now,
-    pub owner: Owner,
+    pub owner: ValueOwner,
 }
 
 impl Value {
-    /// The rest of the Max-Age, unless that is over.
+    /// The seconds that remain of the value's Max-Age; `None` if it has expired.
     pub fn seconds_left(&self, now: Now) -> Option<u32> {
         self.max_age.checked_sub((now.since(self.stored_at) / 1000).try_into().ok()?).filter(|left| *left > 0)
     }
@@ -55,12 +55,12 @@ impl Values {
         }
     }
 
-    pub fn find(&self, user: Owner, topic: &str) -> Option<&Value> {
+    pub fn find(&self, user: ValueOwner, topic: &str) -> Option<&Value> {
         self.topics.get(&(user.scope, topic.into()))
     }
 
-    /// Takes the memory for a value. If that is short, topics whose Max-Age is over are removed.
-    pub fn reserve(&mut self, owner: Owner, topic: &str, payload: &[u8], now: Now) -> Option<Arc<Body>> {
+    /// Reserves memory for a value. If memory is short, topics whose Max-Age has passed are removed.
+    pub fn reserve(&mut self, owner: ValueOwner, topic: &str, payload: &[u8], now: Now) -> Option<Arc<Body>> {
         let replaced = self
             .find(owner, topic)
             .filter(|old| old.owner.id == owner.id)
@@ -81,7 +81,7 @@ impl Values {
         self.reserve(owner, topic, payload, now)
     }
 
-    /// Returns whether the topic existed.
+    /// Stores the value of a topic. Returns whether the topic existed.
     pub fn store(&mut self, value: Value) -> bool {
         let existed = self.remove(value.owner, &value.body.topic);
         *self.owner_bytes.entry(value.owner.id).or_default() += value.body.lease.bytes();
@@ -89,8 +89,9 @@ impl Values {
         existed
     }
 
-    /// Gives an existing topic the payload of an MQTT message. Without memory for that the topic ends, as its value is outdated.
-    pub fn update(&mut self, user: Owner, topic: &str, payload: &[u8], now: Now) {
+    /// Sets an existing topic's value from an MQTT message. If memory is short, the topic is removed, as its value is
+    /// outdated.
+    pub fn update(&mut self, user: ValueOwner, topic: &str, payload: &[u8], now: Now) {
         let Some(old) = self.topics.get_mut(&(user.scope, topic.into())) else { return };
         old.stored_at = now;
         if *old.body.payload != *payload {
@@ -102,8 +103,8 @@ impl Values {
         }
     }
 
-    /// Returns whether the topic existed.
-    pub fn remove(&mut self, user: Owner, topic: &str) -> bool {
+    /// Removes a topic. Returns whether the topic existed.
+    pub fn remove(&mut self, user: ValueOwner, topic: &str) -> bool {
         let Some(Value { owner, body, .. }) = self.topics.remove(&(user.scope, topic.into())) else {
             return false;
         };
@@ -113,8 +114,8 @@ impl Values {
         true
     }
 
-    /// The first name after `after` that contains a text.
-    pub fn next_containing(&self, user: Owner, text: &str, after: &str) -> Option<String> {
+    /// The first topic name that sorts after `after` and contains `text`.
+    pub fn next_containing(&self, user: ValueOwner, text: &str, after: &str) -> Option<String> {
         let later = self.topics.range((Bound::Excluded((user.scope, after.into())), Bound::Unbounded));
         later
             .map_while(|((scope, name), _)| (*scope == user.scope).then_some(name))

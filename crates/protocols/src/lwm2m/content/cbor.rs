@@ -4,7 +4,7 @@ use ciborium::Value as Item;
 
 use super::value::Value;
 
-/// SenML needs a pack, a record, a tag and a decimal fraction. The rest is for unknown fields.
+/// Maximum nesting depth. SenML needs four levels (pack, record, tag, decimal fraction); the rest is for unknown fields.
 const DEPTH_MAX: usize = 8;
 const TAG_DATE: u64 = 0;
 const TAG_SECONDS: u64 = 1;
@@ -16,15 +16,15 @@ pub(super) fn parse(mut payload: &[u8]) -> Option<Item> {
     payload.is_empty().then_some(item)
 }
 
-pub(super) fn value(item: &Item) -> Option<Value> {
+pub(super) fn item_to_value(item: &Item) -> Option<Value> {
     match item {
-        Item::Integer(number) => integer((*number).into()),
+        Item::Integer(number) => integer_value((*number).into()),
         Item::Float(number) => Some(Value::Float(*number)),
         Item::Text(text) => Some(Value::Text(text.clone())),
         Item::Bytes(bytes) => Some(Value::Opaque(bytes.clone())),
         Item::Bool(truth) => Some(Value::Boolean(*truth)),
         Item::Null => Some(Value::Absent),
-        Item::Tag(TAG_DATE | TAG_SECONDS, time) => value(time),
+        Item::Tag(TAG_DATE | TAG_SECONDS, time) => item_to_value(time),
         Item::Tag(TAG_DECIMAL_FRACTION, parts) => {
             let [Item::Integer(exponent), Item::Integer(mantissa)] = **parts.as_array()? else { return None };
             // Parsing rounds once, whereas a multiplication by a power of ten rounds twice.
@@ -38,17 +38,17 @@ pub(super) fn value(item: &Item) -> Option<Value> {
 pub(super) fn sum(terms: [Option<&Item>; 2]) -> Option<Value> {
     let (mut whole, mut fraction) = (0, None);
     for term in terms.into_iter().flatten() {
-        match value(term)? {
+        match item_to_value(term)? {
             Value::Integer(number) => whole += i128::from(number),
             Value::Unsigned(number) => whole += i128::from(number),
             Value::Float(number) => *fraction.get_or_insert(0.0) += number,
             _ => return None,
         }
     }
-    fraction.map(|fraction| Value::Float(fraction + whole as f64)).or_else(|| integer(whole))
+    fraction.map(|fraction| Value::Float(fraction + whole as f64)).or_else(|| integer_value(whole))
 }
 
-fn integer(number: i128) -> Option<Value> {
+fn integer_value(number: i128) -> Option<Value> {
     number.try_into().map(Value::Integer).or_else(|_| number.try_into().map(Value::Unsigned)).ok()
 }
 
@@ -57,7 +57,7 @@ pub(super) fn field<'a>(map: &'a [(Item, Item)], name: &str) -> Option<&'a Item>
     map.iter().find(|(key, _)| key.as_text() == Some(name)).map(|(_, item)| item)
 }
 
-pub(super) fn item(value: &Value) -> Item {
+pub(super) fn value_to_item(value: &Value) -> Item {
     match value {
         Value::Absent => Item::Null,
         Value::Text(text) => text.as_str().into(),
@@ -72,8 +72,8 @@ pub(super) fn item(value: &Value) -> Item {
 
 pub(super) fn write(value: &Value) -> Vec<u8> {
     match value {
-        Value::Time(_) => encode(&Item::Tag(TAG_SECONDS, Box::new(item(value)))),
-        _ => encode(&item(value)),
+        Value::Time(_) => encode(&Item::Tag(TAG_SECONDS, Box::new(value_to_item(value)))),
+        _ => encode(&value_to_item(value)),
     }
 }
 

@@ -4,29 +4,29 @@ use ciborium::Value as Item;
 use serde_json::json;
 
 use super::cbor::{self, field};
-use super::entries::Unreadable::Malformed;
-use super::entries::{Entries, Unreadable};
+use super::entries::ContentError::Malformed;
+use super::entries::{ContentError, ContentWriter};
 use super::value::Value;
 use crate::lwm2m::path::Path;
 
-pub(super) fn read(asked: &str, payload: &[u8], out: &mut Entries) -> Result<(), Unreadable> {
+pub(super) fn read(asked: &str, payload: &[u8], out: &mut ContentWriter) -> Result<(), ContentError> {
     let Ok(Item::Map(document)) = serde_json::from_slice(payload) else { return Err(Malformed) };
-    let base_name = text(&document, "bn")?.map(|name| name.trim_end_matches('/'));
+    let base_name = text_field(&document, "bn")?.map(|name| name.trim_end_matches('/'));
     let (base_time, asked) = (field(&document, "bt"), asked.trim_end_matches('/'));
     let Some(elements) = field(&document, "e") else { return Ok(()) };
     for element in elements.as_array().ok_or(Malformed)? {
         let element = element.as_map().ok_or(Malformed)?;
-        let name = text(element, "n")?.unwrap_or_default();
+        let name = text_field(element, "n")?.unwrap_or_default();
         let relative = name.trim_start_matches('/');
         let path = match base_name {
             // As in 4.4, the path of an element without a name ends with a slash.
             Some(base_name) => format!("{base_name}/{relative}"),
             None if name.is_empty() => asked.to_owned(),
-            None if is_whole_path(name, asked) => format!("/{relative}"),
+            None if is_absolute_path(name, asked) => format!("/{relative}"),
             None => format!("{asked}/{relative}"),
         };
         let value = ["v", "bv", "ov", "sv"].into_iter().find_map(|key| field(element, key));
-        let value = value.map_or(Some(Value::Absent), cbor::value).ok_or(Malformed)?;
+        let value = value.map_or(Some(Value::Absent), cbor::item_to_value).ok_or(Malformed)?;
         let time = match [base_time, field(element, "t")] {
             [None, None] => None,
             terms => Some(cbor::sum(terms).ok_or(Malformed)?),
@@ -37,12 +37,12 @@ pub(super) fn read(asked: &str, payload: &[u8], out: &mut Entries) -> Result<(),
 }
 
 /// Without a base name, some devices send whole paths and others paths relative to the request.
-fn is_whole_path(name: &str, asked: &str) -> bool {
+fn is_absolute_path(name: &str, asked: &str) -> bool {
     let paths = Path::parse(name).zip(Path::parse(asked));
     paths.is_some_and(|(name, asked)| name.has_value() && name.ids().starts_with(asked.ids()))
 }
 
-fn text<'a>(map: &'a [(Item, Item)], name: &str) -> Result<Option<&'a str>, Unreadable> {
+fn text_field<'a>(map: &'a [(Item, Item)], name: &str) -> Result<Option<&'a str>, ContentError> {
     field(map, name).map(|item| item.as_text().ok_or(Malformed)).transpose()
 }
 

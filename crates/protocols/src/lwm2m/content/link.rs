@@ -14,7 +14,8 @@ pub struct Link<'a> {
 impl<'a> Link<'a> {
     /// Returns the value of an attribute without its quotes. An attribute without a value gives an empty text.
     pub fn attribute(&self, name: &str) -> Option<&'a str> {
-        let mut pairs = split(self.attributes, ';').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let mut pairs =
+            split_outside_quotes(self.attributes, ';').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim().trim_matches('"'))
     }
 
@@ -23,22 +24,22 @@ impl<'a> Link<'a> {
         let target = target.trim_end();
         // 4.4 also accepts a path without brackets.
         let target = target.strip_prefix('<').map_or(Some(target), |rest| rest.strip_suffix('>'))?;
-        let mut quotes = Quotes::Outside;
-        attributes.chars().for_each(|c| quotes = quotes.after(c));
+        let mut quotes = QuoteState::Outside;
+        attributes.chars().for_each(|c| quotes = quotes.next_state(c));
         let is_valid =
-            quotes == Quotes::Outside && !target.contains(|c: char| c.is_control() || "<>\"".contains(c));
+            quotes == QuoteState::Outside && !target.contains(|c: char| c.is_control() || "<>\"".contains(c));
         is_valid.then_some(Link { target, attributes })
     }
 }
 
-/// Reads a list of links. Returns `None` if one is malformed or cut.
+/// Parses a list of links. Returns `None` if any link is malformed or truncated.
 pub fn parse(text: &str) -> Option<Vec<Link<'_>>> {
-    // Firmware in C may send the terminator of its string.
-    split(text.trim_end_matches('\0'), ',').map(Link::parse).collect()
+    // Firmware written in C may send the NUL byte that terminates its string.
+    split_outside_quotes(text.trim_end_matches('\0'), ',').map(Link::parse).collect()
 }
 
 /// Reads the body of a registration. Returns the alternate path, or `/`, and the other paths without that prefix.
-pub fn object_list(text: &str) -> Option<(String, Vec<String>)> {
+pub fn parse_object_list(text: &str) -> Option<(String, Vec<String>)> {
     let is_root =
         |link: &Link| link.attribute("rt").is_some_and(|rt| rt.split(' ').any(|rt| rt == "oma.lwm2m"));
     let (roots, others): (Vec<_>, Vec<_>) = parse(text)?.into_iter().partition(is_root);
@@ -51,28 +52,28 @@ pub fn object_list(text: &str) -> Option<(String, Vec<String>)> {
 }
 
 /// Splits at the separators outside quotes, and skips empty parts.
-fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let mut quotes = Quotes::Outside;
+fn split_outside_quotes(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    let mut quotes = QuoteState::Outside;
     let separates = move |c| {
-        quotes = quotes.after(c);
-        c == separator && quotes == Quotes::Outside
+        quotes = quotes.next_state(c);
+        c == separator && quotes == QuoteState::Outside
     };
     text.split(separates).map(str::trim).filter(|part| !part.is_empty())
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Quotes {
+enum QuoteState {
     Outside,
     Inside,
     AfterBackslash,
 }
 
-impl Quotes {
-    fn after(self, c: char) -> Quotes {
+impl QuoteState {
+    fn next_state(self, c: char) -> QuoteState {
         match (self, c) {
-            (Quotes::Outside, '"') | (Quotes::AfterBackslash, _) => Quotes::Inside,
-            (Quotes::Inside, '"') => Quotes::Outside,
-            (Quotes::Inside, '\\') => Quotes::AfterBackslash,
+            (QuoteState::Outside, '"') | (QuoteState::AfterBackslash, _) => QuoteState::Inside,
+            (QuoteState::Inside, '"') => QuoteState::Outside,
+            (QuoteState::Inside, '\\') => QuoteState::AfterBackslash,
             _ => self,
         }
     }
@@ -90,7 +91,7 @@ mod tests {
             (r#"</>;rt="oma.lwm2m";ct="110,112",</1>;ver=1.1"#, "/", "/1"),
             (r#"</lw/1/0>,</lw>;rt=oma.lwm2m,</lwx/3>;title="a\",;b""#, "/lw", "/1/0 /lwx/3"),
         ] {
-            let list = object_list(text).unwrap();
+            let list = parse_object_list(text).unwrap();
             assert_eq!((&*list.0, &*list.1.join(" ")), (root, objects));
         }
     }

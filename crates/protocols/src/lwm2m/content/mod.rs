@@ -10,7 +10,7 @@ mod text;
 mod tlv;
 pub mod value;
 
-use self::entries::{Entries, Unreadable};
+use self::entries::{ContentError, ContentWriter};
 use self::senml::Syntax;
 use self::value::Value;
 use super::objects::Objects;
@@ -39,29 +39,29 @@ impl Format {
         (Format::Json, "json"),
     ];
 
-    pub fn numbered(number: u16) -> Option<Format> {
+    pub fn from_number(number: u16) -> Option<Format> {
         Format::NAMES.into_iter().map(|(format, _)| format).find(|format| *format as u16 == number)
     }
 
     /// Reads the name or the number of a format.
-    pub fn named(text: &str) -> Option<Format> {
+    pub fn from_name(text: &str) -> Option<Format> {
         let text = text.to_ascii_lowercase().replace(['-', '_', ' '], "+");
         let by_name = Format::NAMES.into_iter().find(|(_, name)| *name == text);
-        by_name.map(|(format, _)| format).or_else(|| Format::numbered(text.parse().ok()?))
+        by_name.map(|(format, _)| format).or_else(|| Format::from_number(text.parse().ok()?))
     }
 
     pub fn is_senml(self) -> bool {
         matches!(self, Format::SenmlJson | Format::SenmlCbor)
     }
 
-    /// Reads the answer to a request for the path `asked`.
+    /// Converts the payload that answers a request for the path `asked` into `content` entries.
     pub fn read(
         self,
         asked: &str,
         payload: &[u8],
         objects: &Objects,
-        out: &mut Entries,
-    ) -> Result<(), Unreadable> {
+        out: &mut ContentWriter,
+    ) -> Result<(), ContentError> {
         let path = Path::parse(asked);
         let resource = path.filter(|path| path.has_value());
         let value = match self {
@@ -69,13 +69,13 @@ impl Format {
             // An object may have no instances, and an instance no readable resource.
             _ if payload.is_empty() && resource.is_none() => return Ok(()),
             Format::Text => resource.and_then(|path| text::read(payload, objects.data_type(path))),
-            Format::Cbor => resource.and_then(|_| cbor::value(&cbor::parse(payload)?)),
-            Format::Tlv => return tlv::read(path.ok_or(Unreadable::Malformed)?, payload, objects, out),
+            Format::Cbor => resource.and_then(|_| cbor::item_to_value(&cbor::parse(payload)?)),
+            Format::Tlv => return tlv::read(path.ok_or(ContentError::Malformed)?, payload, objects, out),
             Format::Json => return json::read(asked, payload, out),
             Format::SenmlJson => return senml::read(Syntax::Json, payload, out),
             Format::SenmlCbor => return senml::read(Syntax::Cbor, payload, out),
         };
-        out.push(asked, &value.ok_or(Unreadable::Malformed)?, None)
+        out.push(asked, &value.ok_or(ContentError::Malformed)?, None)
     }
 
     /// Writes values whose paths start with `base`. The error names the cause.
@@ -86,7 +86,7 @@ impl Format {
         };
         match self {
             Format::Text => single.map(text::write),
-            Format::Opaque => single.map(tlv::bytes),
+            Format::Opaque => single.map(tlv::encode_value),
             Format::Cbor => single.map(cbor::write),
             Format::Tlv => tlv::write(base, values),
             Format::Json => Ok(json::write(base, values)),

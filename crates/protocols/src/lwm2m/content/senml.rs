@@ -5,9 +5,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use ciborium::Value as Item;
 
 use super::cbor;
-use super::entries::Unreadable::Malformed;
-use super::entries::{Entries, Unreadable};
-use super::value::{Type, Value};
+use super::entries::ContentError::Malformed;
+use super::entries::{ContentError, ContentWriter};
+use super::value::{ResourceType, Value};
 use crate::lwm2m::path::Path;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -16,7 +16,7 @@ pub(super) enum Syntax {
     Cbor,
 }
 
-/// The numbers of labels in CBOR (RFC 8428, 6). LwM2M's `vlo` has none.
+/// The integer keys of SenML labels in CBOR (RFC 8428, 6). LwM2M's label `vlo` has no integer key.
 const LABELS: [(&str, i8); 10] = [
     ("bver", -1),
     ("bn", -2),
@@ -33,28 +33,28 @@ const VERSION: u8 = 10;
 
 /// The base fields, which apply until a later record replaces them.
 #[derive(Default)]
-struct Base<'a> {
+struct BaseFields<'a> {
     name: &'a str,
     time: Option<&'a Item>,
     value: Option<&'a Item>,
 }
 
 /// A record with the base time and the base value added.
-struct Record<'a> {
+struct ResolvedRecord<'a> {
     name: &'a str,
     value: Value,
     time: Option<Value>,
 }
 
-pub(super) fn read(syntax: Syntax, payload: &[u8], out: &mut Entries) -> Result<(), Unreadable> {
+pub(super) fn read(syntax: Syntax, payload: &[u8], out: &mut ContentWriter) -> Result<(), ContentError> {
     let pack = match syntax {
         Syntax::Json => serde_json::from_slice(payload).ok(),
         Syntax::Cbor => cbor::parse(payload),
     };
     let Some(Item::Array(records)) = pack else { return Err(Malformed) };
-    let mut base = Base::default();
+    let mut base = BaseFields::default();
     for record in &records {
-        let Record { name, value, time } = resolve(record, &mut base).ok_or(Malformed)?;
+        let ResolvedRecord { name, value, time } = resolve_record(record, &mut base).ok_or(Malformed)?;
         match (base.name, name) {
             (_, "") if value == Value::Absent => {}
             ("", "") => return Err(Malformed),
@@ -64,13 +64,14 @@ pub(super) fn read(syntax: Syntax, payload: &[u8], out: &mut Entries) -> Result<
     Ok(())
 }
 
-fn resolve<'a>(record: &'a Item, base: &mut Base<'a>) -> Option<Record<'a>> {
+fn resolve_record<'a>(record: &'a Item, base: &mut BaseFields<'a>) -> Option<ResolvedRecord<'a>> {
     let (mut name, mut time, mut value) = ("", None, None);
     for (key, item) in record.as_map()? {
         match label(key) {
             "bn" => base.name = item.as_text()?,
             "bt" => base.time = Some(item),
-            // The JSON format of LwM2M 1.0 uses this label for a Boolean, which must not vanish.
+            // The JSON format of LwM2M 1.0 uses `bv` for a Boolean. Reject the record, so that the value is not silently
+            // lost.
             "bv" if item.is_bool() => return None,
             "bv" => base.value = Some(item),
             "n" => name = item.as_text()?,
@@ -86,16 +87,16 @@ fn resolve<'a>(record: &'a Item, base: &mut Base<'a>) -> Option<Record<'a>> {
     let value = match value {
         None => Value::Absent,
         Some(("v", number)) => cbor::sum([base.value, Some(number)])?,
-        Some(("vd", Item::Text(base64))) => Value::parse(Type::Opaque, base64)?,
+        Some(("vd", Item::Text(base64))) => Value::parse(ResourceType::Opaque, base64)?,
         Some(
             ("vd", item @ Item::Bytes(_))
             | ("vb", item @ Item::Bool(_))
             | ("vs" | "vlo", item @ Item::Text(_)),
-        ) => cbor::value(item)?,
+        ) => cbor::item_to_value(item)?,
         Some(_) => return None,
     };
     let time = if base.time.or(time).is_some() { Some(cbor::sum([base.time, time])?) } else { None };
-    Some(Record { name, value, time })
+    Some(ResolvedRecord { name, value, time })
 }
 
 fn label(key: &Item) -> &str {
@@ -118,7 +119,7 @@ pub(super) fn write(syntax: Syntax, values: &[(Path, Value)]) -> Vec<u8> {
             Value::Link(..) => "vlo",
             Value::Integer(_) | Value::Unsigned(_) | Value::Float(_) | Value::Time(_) => "v",
         };
-        let item = match cbor::item(value) {
+        let item = match cbor::value_to_item(value) {
             Item::Bytes(bytes) if syntax == Syntax::Json => BASE64_URL_SAFE_NO_PAD.encode(bytes).into(),
             item => item,
         };

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::entries::Unreadable::Malformed;
-use super::entries::{Entries, Unreadable};
-use super::value::{Type, Value};
+use super::entries::ContentError::Malformed;
+use super::entries::{ContentError, ContentWriter};
+use super::value::{ResourceType, Value};
 use crate::lwm2m::objects::Objects;
 use crate::lwm2m::path::Path;
 
-// The two highest bits of an element's first byte.
+// The element types, which are the two highest bits of an element's first byte.
 const OBJECT_INSTANCE: u8 = 0;
 const RESOURCE_INSTANCE: u8 = 1;
 const MULTIPLE_RESOURCE: u8 = 2;
@@ -23,12 +23,12 @@ struct Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    fn take(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
+    fn read_next(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
         let first = *bytes.split_off_first()?;
-        let id = unsigned(bytes.split_off(..1 + usize::from(first & LONG_ID != 0))?)?;
+        let id = decode_unsigned(bytes.split_off(..1 + usize::from(first & LONG_ID != 0))?)?;
         let length = match usize::from(first >> 3 & 3) {
             0 => u64::from(first & 7),
-            width => unsigned(bytes.split_off(..width)?)?,
+            width => decode_unsigned(bytes.split_off(..width)?)?,
         };
         Some(Element { kind: first >> 6, id: id as u16, body: bytes.split_off(..length as usize)? })
     }
@@ -41,7 +41,7 @@ impl<'a> Element<'a> {
         }
     }
 
-    fn put(&self, out: &mut Vec<u8>) -> Result<(), &'static str> {
+    fn write_to(&self, out: &mut Vec<u8>) -> Result<(), &'static str> {
         let length = self.body.len();
         let (length_bits, width) = match length {
             0..8 => (length as u8, 0),
@@ -62,24 +62,24 @@ pub(super) fn read(
     asked: Path,
     payload: &[u8],
     objects: &Objects,
-    out: &mut Entries,
-) -> Result<(), Unreadable> {
+    out: &mut ContentWriter,
+) -> Result<(), ContentError> {
     if payload.is_empty() {
         return Ok(());
     }
     let mut rest = payload;
-    let first = Element::take(&mut rest).ok_or(Malformed)?;
+    let first = Element::read_next(&mut rest).ok_or(Malformed)?;
     let parent = asked.prefix(first.parent_depth()).ok_or(Malformed)?;
-    // As in 4.4, a lone object instance has the id of the request.
+    // As in EMQ X 4.4, a single object instance gets the instance id from the request's path.
     let (parent, payload) = match (first.kind, rest, asked.prefix(2)) {
         (OBJECT_INSTANCE, [], Some(instance)) => (instance, first.body),
         _ => (parent, payload),
     };
     let is_known = asked.ids().first().is_some_and(|object| objects.name(*object).is_some());
-    walk(parent, payload, &mut |path, body| {
-        let value = value(body, objects.data_type(path)).ok_or(Malformed)?;
-        // Applications may rely on two habits of 4.4: a lone resource has the path of the request, and the paths of
-        // several instances of a known object have no leading slash.
+    visit_values(parent, payload, &mut |path, body| {
+        let value = decode_value(body, objects.data_type(path)).ok_or(Malformed)?;
+        // Applications may rely on two behaviours of EMQ X 4.4: a single resource has the path of the request, and the paths
+        // of several instances of a known object have no leading slash.
         let shown = match (first.kind, rest) {
             (RESOURCE, []) if asked.has_value() => asked.to_string(),
             (OBJECT_INSTANCE, [_, ..]) if is_known => path.to_string().split_off(1),
@@ -89,46 +89,48 @@ pub(super) fn read(
     })
 }
 
-/// Visits each value. The recursion is bounded, because each kind of element has one depth.
-fn walk(
+/// Visits each value. The recursion is bounded, because each kind of element may occur at only one depth.
+fn visit_values(
     parent: Path,
     mut bytes: &[u8],
-    visit: &mut impl FnMut(Path, &[u8]) -> Result<(), Unreadable>,
-) -> Result<(), Unreadable> {
+    visit: &mut impl FnMut(Path, &[u8]) -> Result<(), ContentError>,
+) -> Result<(), ContentError> {
     while !bytes.is_empty() {
-        let element = Element::take(&mut bytes).filter(|one| one.parent_depth() == parent.depth());
+        let element = Element::read_next(&mut bytes).filter(|one| one.parent_depth() == parent.depth());
         let Element { kind, id, body } = element.ok_or(Malformed)?;
         let path = parent.child(id).ok_or(Malformed)?;
         match kind {
-            OBJECT_INSTANCE | MULTIPLE_RESOURCE => walk(path, body, visit)?,
+            OBJECT_INSTANCE | MULTIPLE_RESOURCE => visit_values(path, body, visit)?,
             _ => visit(path, body)?,
         }
     }
     Ok(())
 }
 
-fn value(body: &[u8], data_type: Option<Type>) -> Option<Value> {
+fn decode_value(body: &[u8], data_type: Option<ResourceType>) -> Option<Value> {
     let Some(data_type) = data_type else { return Some(Value::Raw(body.to_vec())) };
     Some(match (data_type, body) {
-        (Type::String | Type::Corelnk, _) => Value::string(body),
-        (Type::Opaque, _) => Value::Opaque(body.to_vec()),
-        (Type::Integer, _) => {
-            let (bits, unused) = (unsigned(body)?.cast_signed(), 64 - 8 * body.len() as u32);
+        (ResourceType::String | ResourceType::Corelnk, _) => Value::from_string_bytes(body),
+        (ResourceType::Opaque, _) => Value::Opaque(body.to_vec()),
+        (ResourceType::Integer, _) => {
+            let (bits, unused) = (decode_unsigned(body)?.cast_signed(), 64 - 8 * body.len() as u32);
             Value::Integer(bits.unbounded_shl(unused).unbounded_shr(unused))
         }
-        (Type::Unsigned, _) => Value::Unsigned(unsigned(body)?),
-        // As in 4.4, a time of four bytes has no sign, and so lasts beyond 2038.
-        (Type::Time, _) => Value::Time(unsigned(body)?.cast_signed()),
-        (Type::Float, []) => Value::Float(0.0),
-        (Type::Float, &[a, b, c, d]) => Value::Float(f32::from_be_bytes([a, b, c, d]).into()),
-        (Type::Float, _) => Value::Float(f64::from_be_bytes(body.try_into().ok()?)),
-        (Type::Boolean, &[bit @ (0 | 1)]) => Value::Boolean(bit == 1),
-        (Type::Objlnk, &[a, b, c, d]) => Value::Link(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])),
-        (Type::Boolean | Type::Objlnk, _) => return None,
+        (ResourceType::Unsigned, _) => Value::Unsigned(decode_unsigned(body)?),
+        // As in EMQ X 4.4, a time of four bytes is unsigned, and so works beyond the year 2038.
+        (ResourceType::Time, _) => Value::Time(decode_unsigned(body)?.cast_signed()),
+        (ResourceType::Float, []) => Value::Float(0.0),
+        (ResourceType::Float, &[a, b, c, d]) => Value::Float(f32::from_be_bytes([a, b, c, d]).into()),
+        (ResourceType::Float, _) => Value::Float(f64::from_be_bytes(body.try_into().ok()?)),
+        (ResourceType::Boolean, &[bit @ (0 | 1)]) => Value::Boolean(bit == 1),
+        (ResourceType::Objlnk, &[a, b, c, d]) => {
+            Value::Link(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]))
+        }
+        (ResourceType::Boolean | ResourceType::Objlnk, _) => return None,
     })
 }
 
-fn unsigned(bytes: &[u8]) -> Option<u64> {
+fn decode_unsigned(bytes: &[u8]) -> Option<u64> {
     (bytes.len() <= 8).then(|| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
@@ -136,12 +138,12 @@ pub(super) fn write(base: Path, values: &[(Path, Value)]) -> Result<Vec<u8>, &'s
     // The payload for a resource includes the resource's own element.
     if let (&[_, _, id], []) = (base.ids(), values) {
         let mut out = Vec::new();
-        return Element { kind: MULTIPLE_RESOURCE, id, body: &[] }.put(&mut out).map(|()| out);
+        return Element { kind: MULTIPLE_RESOURCE, id, body: &[] }.write_to(&mut out).map(|()| out);
     }
     write_level(base.depth() - usize::from(base.has_value()), values.iter().collect())
 }
 
-/// Writes one element for each id that follows the first `depth` ids. Of values with one path, the last wins.
+/// Writes one element for each id that follows the first `depth` ids. If several values have the same path, the last wins.
 fn write_level(depth: usize, values: Vec<&(Path, Value)>) -> Result<Vec<u8>, &'static str> {
     let mut groups = BTreeMap::<u16, (usize, Vec<_>)>::new();
     for (position, entry) in values.into_iter().enumerate() {
@@ -157,17 +159,17 @@ fn write_level(depth: usize, values: Vec<&(Path, Value)>) -> Result<Vec<u8>, &'s
         let are_values = members.iter().all(|(path, _)| path.depth() == depth + 1);
         let (kind, body) = match (depth, members.last().filter(|_| are_values)) {
             (1, _) => (OBJECT_INSTANCE, write_level(2, members)?),
-            (2, Some((_, value))) => (RESOURCE, bytes(value)),
-            (_, Some((_, value))) => (RESOURCE_INSTANCE, bytes(value)),
+            (2, Some((_, value))) => (RESOURCE, encode_value(value)),
+            (_, Some((_, value))) => (RESOURCE_INSTANCE, encode_value(value)),
             (_, None) => (MULTIPLE_RESOURCE, write_level(3, members)?),
         };
-        Element { kind, id, body: &body }.put(&mut out)?;
+        Element { kind, id, body: &body }.write_to(&mut out)?;
     }
     Ok(out)
 }
 
 /// Returns the binary form of a value. An integer takes the fewest of 1, 2, 4 and 8 bytes.
-pub(super) fn bytes(value: &Value) -> Vec<u8> {
+pub(super) fn encode_value(value: &Value) -> Vec<u8> {
     let integer =
         |number, bits: u32| low_bytes(number, bits.div_ceil(8).next_power_of_two() as usize).collect();
     match value {

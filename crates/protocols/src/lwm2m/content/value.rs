@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 /// The data type of a resource (OMA LwM2M Core 1.1, appendix C).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Type {
+pub enum ResourceType {
     /// UTF-8 text.
     String,
     /// A signed number of up to 64 bits.
@@ -27,37 +27,40 @@ pub enum Type {
     Corelnk,
 }
 
-impl Type {
-    const NAMES: [(Type, &str); 9] = [
-        (Type::String, "String"),
-        (Type::Integer, "Integer"),
-        (Type::Unsigned, "Unsigned Integer"),
-        (Type::Float, "Float"),
-        (Type::Boolean, "Boolean"),
-        (Type::Opaque, "Opaque"),
-        (Type::Time, "Time"),
-        (Type::Objlnk, "Objlnk"),
-        (Type::Corelnk, "Corelnk"),
+impl ResourceType {
+    const NAMES: [(ResourceType, &str); 9] = [
+        (ResourceType::String, "String"),
+        (ResourceType::Integer, "Integer"),
+        (ResourceType::Unsigned, "Unsigned Integer"),
+        (ResourceType::Float, "Float"),
+        (ResourceType::Boolean, "Boolean"),
+        (ResourceType::Opaque, "Opaque"),
+        (ResourceType::Time, "Time"),
+        (ResourceType::Objlnk, "Objlnk"),
+        (ResourceType::Corelnk, "Corelnk"),
     ];
 
     /// Reads the name of a type, ignoring case and separators.
-    pub fn named(text: &str) -> Option<Type> {
+    pub fn from_name(text: &str) -> Option<ResourceType> {
         fn letters(text: &str) -> impl Iterator<Item = u8> {
             text.bytes().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase())
         }
-        Type::NAMES.into_iter().find(|(_, name)| letters(name).eq(letters(text))).map(|(found, _)| found)
+        ResourceType::NAMES
+            .into_iter()
+            .find(|(_, name)| letters(name).eq(letters(text)))
+            .map(|(found, _)| found)
     }
 
-    /// The name in OMA's files.
+    /// The name of the type in OMA's object definition files.
     pub fn name(self) -> &'static str {
-        Type::NAMES.into_iter().find(|(one, _)| *one == self).map_or("", |(_, name)| name)
+        ResourceType::NAMES.into_iter().find(|(one, _)| *one == self).map_or("", |(_, name)| name)
     }
 }
 
 /// The value of a resource or resource instance.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value {
-    /// A record that has only a name.
+    /// No value: the record has only a name.
     Absent,
     Text(String),
     Integer(i64),
@@ -73,29 +76,31 @@ pub(crate) enum Value {
 
 impl Value {
     /// Reads a value from its text.
-    pub fn parse(data_type: Type, text: &str) -> Option<Value> {
+    pub fn parse(data_type: ResourceType, text: &str) -> Option<Value> {
         let word = text.trim();
         // Some JSON encoders write the integer 5 as `5.0`.
         let whole = word.strip_suffix(".0").unwrap_or(word);
         Some(match data_type {
-            Type::String | Type::Corelnk => Value::Text(text.to_owned()),
-            Type::Integer => Value::Integer(whole.parse().ok()?),
-            Type::Unsigned => Value::Unsigned(whole.parse().ok()?),
-            Type::Time => Value::Time(whole.parse().ok()?),
-            Type::Float => Value::Float(word.parse().ok().filter(|number: &f64| number.is_finite())?),
-            Type::Boolean if word == "1" || word.eq_ignore_ascii_case("true") => Value::Boolean(true),
-            Type::Boolean if word == "0" || word.eq_ignore_ascii_case("false") => Value::Boolean(false),
-            Type::Boolean => return None,
-            Type::Opaque => Value::Opaque(from_base64(word)?),
-            Type::Objlnk => {
+            ResourceType::String | ResourceType::Corelnk => Value::Text(text.to_owned()),
+            ResourceType::Integer => Value::Integer(whole.parse().ok()?),
+            ResourceType::Unsigned => Value::Unsigned(whole.parse().ok()?),
+            ResourceType::Time => Value::Time(whole.parse().ok()?),
+            ResourceType::Float => Value::Float(word.parse().ok().filter(|number: &f64| number.is_finite())?),
+            ResourceType::Boolean if word == "1" || word.eq_ignore_ascii_case("true") => Value::Boolean(true),
+            ResourceType::Boolean if word == "0" || word.eq_ignore_ascii_case("false") => {
+                Value::Boolean(false)
+            }
+            ResourceType::Boolean => return None,
+            ResourceType::Opaque => Value::Opaque(from_base64(word)?),
+            ResourceType::Objlnk => {
                 let (object, instance) = word.split_once(':')?;
                 Value::Link(object.parse().ok()?, instance.parse().ok()?)
             }
         })
     }
 
-    /// Returns the bytes as text if they are UTF-8.
-    pub fn string(bytes: &[u8]) -> Value {
+    /// Returns a text value if the bytes are UTF-8, and otherwise a raw value.
+    pub fn from_string_bytes(bytes: &[u8]) -> Value {
         str::from_utf8(bytes).map_or_else(|_| Value::Raw(bytes.to_vec()), |text| Value::Text(text.to_owned()))
     }
 
@@ -114,7 +119,7 @@ impl Value {
     }
 }
 
-/// Decodes both alphabets, with or without padding and line breaks.
+/// Decodes standard and URL-safe Base64, with or without padding and line breaks.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
     let standard = |digit| match digit {
         b'-' => b'+',

@@ -5,50 +5,51 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mqtt::{Now, Reason};
 
-use super::{Gateway, refusal};
+use super::{Gateway, refusal_for_reason};
 use crate::coap::code;
 use crate::coap::message::{self, Message, Token};
 use crate::coap::retransmission::EXCHANGE_LIFETIME_MS;
 use crate::datagram::{Effects, Machine, Peer};
 use crate::lwm2m::identity;
-use crate::lwm2m::registration::Refused;
+use crate::lwm2m::registration::RequestRefusal;
 use crate::lwm2m::snapshot::Snapshot;
-use crate::lwm2m::storage::Source;
-use crate::lwm2m::store::{Query, key_of, name_in, prefix_of, stable_hash};
-use crate::lwm2m::turn::{Contact, Endpoint, Phase, Turn, tag_in};
+use crate::lwm2m::storage::RecordVersion;
+use crate::lwm2m::store::{Query, key_prefix, name_from_key, record_key, stable_hash};
+use crate::lwm2m::turn::{ContactLevel, DeviceEnvironment, Endpoint, RegistrationPhase, tag_from_token};
 use crate::session::{Login, SessionId};
 
-/// The datagrams that wait for the login of one device, and the bytes of all.
+/// Maximum number of datagrams that wait for the login of one device, and maximum bytes of such datagrams for all devices.
 const DATAGRAMS_MAX: usize = 64;
 const BYTES_MAX: usize = 16 << 20;
-/// A device that has restarted registers anew right after its handshake, and must get no command before that.
+/// The wait for a first message after a handshake. A restarted device registers at once, and must get no command before
+/// that.
 const FIRST_MESSAGE_MS: u64 = 2_000;
 const HANDSHAKES_MAX: usize = 65_536;
-/// A device that a ban, a back end or the ACL has refused is tried once in this time, unless it sends something.
+/// The interval between attempts to restore a silent device that a ban, a back end or the ACL has refused.
 const RETRY_MS: u64 = 60_000;
-/// Devices that one call restores or reviews.
+/// Maximum number of devices that one call restores or rechecks.
 const STEP: usize = 256;
 const NOT_RESTORED: &str = "an LwM2M registration is not restored";
 
-/// The work on stored registrations.
+/// The state of restoring stored registrations: pending logins, requests, retries and handshakes.
 #[derive(Default)]
 pub struct Restorations {
-    logins: BTreeMap<SessionId, Waiting>,
+    logins: BTreeMap<SessionId, InputDuringLogin>,
     bytes: usize,
-    /// The keys that the driver has asked for.
+    /// The keys of the stored registrations that the driver has asked to restore.
     asked: VecDeque<String>,
-    /// Hashes of the names that were refused, and the time at which they are forgotten.
+    /// Hashes of the endpoint names whose restoration was refused. The set is cleared at `retry_at`.
     refused: BTreeSet<u64>,
     retry_at: Now,
-    /// Associations whose first message is awaited until that time.
+    /// New DTLS associations, each with the time until which the gateway waits for its first message.
     handshakes: VecDeque<(Now, Peer)>,
-    /// The next device to review, and the other nodes whose gateways serve.
+    /// A running recheck of restored devices: the next session to check, and the other nodes whose gateways are serving.
     review: Option<(SessionId, Vec<u64>)>,
 }
 
-/// The signs that a device has given during its login.
+/// The datagrams and the handshake that have come from a device during its login.
 #[derive(Default)]
-struct Waiting {
+struct InputDuringLogin {
     datagrams: Vec<(Peer, Box<[u8]>)>,
     handshake: Option<Peer>,
 }
@@ -63,7 +64,7 @@ impl Restorations {
         has_work.then_some(Now(0)).or(self.handshakes.front().map(|(at, _)| *at))
     }
 
-    fn take(&mut self, session: SessionId) -> Waiting {
+    fn take(&mut self, session: SessionId) -> InputDuringLogin {
         let waiting = self.logins.remove(&session).unwrap_or_default();
         self.bytes -= waiting.datagrams.iter().map(|(_, datagram)| datagram.len()).sum::<usize>();
         waiting
@@ -77,12 +78,13 @@ impl Gateway {
     }
 
     /// The number of restorations that have not ended.
-    pub fn restoring(&self) -> usize {
+    pub fn pending_restorations(&self) -> usize {
         self.restorations.asked.len() + self.restorations.logins.len()
     }
 
-    /// Ends the sessions of restored devices that this node has not heard, if their record has changed or their home is among `homes`.
-    pub fn review(&mut self, homes: Vec<u64>) {
+    /// Ends the sessions of restored devices that have sent nothing here, if their record has changed or their home node is
+    /// in `homes`.
+    pub fn recheck_restored_devices(&mut self, homes: Vec<u64>) {
         let next = self.restorations.review.take().map_or(SessionId(0), |(next, _)| next);
         self.restorations.review = Some((next, homes));
     }
@@ -90,49 +92,59 @@ impl Gateway {
     pub(super) fn advance_restorations(&mut self, now: Now, fx: &mut dyn Effects) {
         for _ in 0..STEP {
             if let Some((_, peer)) = self.restorations.handshakes.pop_front_if(|(at, _)| *at <= now) {
-                self.follow_handshake(&peer, now, fx);
+                self.adopt_silent_association(&peer, now, fx);
             } else if let Some(key) = self.restorations.asked.pop_front() {
-                self.restore_without_contact(name_in(&key), now, fx);
+                self.restore_without_contact(name_from_key(&key), now, fx);
             } else {
                 break;
             }
         }
         let Some((next, homes)) = self.restorations.review.take() else { return };
         let unheard = self.shared.storage.unheard.range(next..).take(STEP);
-        let unheard: Vec<(SessionId, Source)> =
+        let unheard: Vec<(SessionId, RecordVersion)> =
             unheard.map(|(session, source)| (*session, *source)).collect();
         for &(session, source) in &unheard {
             let stored = self.devices.endpoint(session).zip(self.shared.storage.store.as_ref());
-            let record = stored.and_then(|(it, store)| store.find(Query::Key(&key_of(&it.name))).pop());
-            if homes.contains(&source.home) || record.as_ref().map(Source::of) != Some(source) {
-                self.end(session, refusal(Reason::ServerMoved), now, fx);
+            let record = stored.and_then(|(it, store)| store.find(Query::Key(&record_key(&it.name))).pop());
+            if homes.contains(&source.home) || record.as_ref().map(RecordVersion::from_record) != Some(source)
+            {
+                self.remove_device(session, refusal_for_reason(Reason::ServerMoved), now, fx);
             }
         }
         self.restorations.review = unheard.last().map(|(last, _)| (SessionId(last.0 + 1), homes));
     }
 
-    /// Returns the name of a peer that no device is listed for: that of its credential, or of the record with its address.
-    pub(super) fn name_of(&self, peer: &Peer, fx: &mut dyn Effects) -> Option<String> {
+    /// Returns the endpoint name for a peer that is not in the address index: from its credential, or from the record with
+    /// its address.
+    pub(super) fn endpoint_name_of_peer(&self, peer: &Peer, fx: &mut dyn Effects) -> Option<String> {
         match peer.association {
-            Some(_) => fx.proof(peer).map(|proof| proof.name),
-            None => self.shared.storage.at(peer).map(|(record, _)| name_in(&record.key).into()),
+            Some(_) => fx.dtls_credential(peer).map(|proof| proof.name),
+            None => {
+                self.shared.storage.find_by_address(peer).map(|(record, _)| name_from_key(&record.key).into())
+            }
         }
     }
 
-    /// Returns the device of that name if the peer is that device. A restored one may use another local address than the gateway.
-    pub(super) fn unlisted_sender(&self, name: &str, from: &Peer) -> Option<SessionId> {
+    /// Returns the device with this name if the peer is that device. A restored device may send to another local address
+    /// than expected.
+    pub(super) fn find_unindexed_sender(&self, name: &str, from: &Peer) -> Option<SessionId> {
         let is_same = |it: &Endpoint| from.credential.is_some() || it.peer.address() == from.address();
-        self.devices.named(name).filter(|it| self.movable(*it, from).is_some_and(is_same))
+        self.devices
+            .find_by_name(name)
+            .filter(|it| self.endpoint_if_movable_to(*it, from).is_some_and(is_same))
     }
 
     /// Returns the name of the stored device that has an observation with this token.
-    pub(super) fn observer(&self, token: Token) -> Option<String> {
-        let mut tagged = self.shared.storage.find(Query::Prefix(&prefix_of(tag_in(token)?)));
-        tagged.find(|(_, body)| body.observes(token)).map(|(record, _)| name_in(&record.key).into())
+    pub(super) fn stored_observer_name(&self, token: Token) -> Option<String> {
+        let mut tagged = self.shared.storage.find(Query::Prefix(&key_prefix(tag_from_token(token)?)));
+        tagged
+            .find(|(_, body)| body.has_observation(token))
+            .map(|(record, _)| name_from_key(&record.key).into())
     }
 
-    /// Restores a device for its datagram, which waits. Returns false if the peer cannot speak for a stored device of this name.
-    pub(super) fn restore_for(
+    /// Restores a device, and buffers its datagram meanwhile. Returns false if the peer may not act for a stored device of
+    /// this name.
+    pub(super) fn restore_for_datagram(
         &mut self,
         name: &str,
         from: &Peer,
@@ -140,7 +152,9 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) -> bool {
-        let Some(body) = self.absent(name).filter(|body| body.peer.may_move_to(from)) else { return false };
+        let Some(body) = self.stored_without_session(name).filter(|body| body.peer.may_move_to(from)) else {
+            return false;
+        };
         match self.log_in_again(name, &body, from, now, fx) {
             Ok(session) => {
                 let Restorations { logins, bytes, .. } = &mut self.restorations;
@@ -154,29 +168,35 @@ impl Gateway {
             }
             Err((code, cause)) => {
                 self.shared.log_refusal(cause, name, from, now);
-                refusal_of(datagram, code).into_iter().for_each(|answer| fx.answer(&answer));
+                encode_refusal(datagram, code).into_iter().for_each(|answer| fx.answer_unverified(&answer));
             }
         }
         true
     }
 
-    /// Notes a handshake. Only a credential with the name of the device tells without a message which device has made it.
+    /// Records a DTLS handshake. Before the first message, a device can be identified only if its credential has the
+    /// device's name.
     pub(super) fn await_first_message(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         if self.restorations.handshakes.len() < HANDSHAKES_MAX
-            && fx.proof(peer).is_some_and(|proof| self.shared.storage.named(&proof.name).is_some())
+            && fx
+                .dtls_credential(peer)
+                .is_some_and(|proof| self.shared.storage.find_by_name(&proof.name).is_some())
         {
             self.restorations.handshakes.push_back((now.plus(FIRST_MESSAGE_MS), *peer));
         }
     }
 
-    /// Gives a device the association over which it has sent nothing, unless it has another one.
-    fn follow_handshake(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
-        let is_unused = self.devices.at(peer).is_none() && !self.logins.contains(peer);
-        let Some(name) = self.name_of(peer, fx).filter(|_| is_unused) else { return };
-        if let Some(session) = self.unlisted_sender(&name, peer) {
-            return self.turn(session, now, fx, |_, turn| greet(peer, turn));
+    /// Moves a device to a new DTLS association on which it has sent nothing, unless the device has another open
+    /// association.
+    fn adopt_silent_association(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
+        let is_unused = self.devices.find_by_peer(peer).is_none() && !self.logins.contains(peer);
+        let Some(name) = self.endpoint_name_of_peer(peer, fx).filter(|_| is_unused) else { return };
+        if let Some(session) = self.find_unindexed_sender(&name, peer) {
+            return self.run_device(session, now, fx, |_, turn| move_to_new_association(peer, turn));
         }
-        let Some(body) = self.absent(&name).filter(|body| body.peer.may_move_to(peer)) else { return };
+        let Some(body) = self.stored_without_session(&name).filter(|body| body.peer.may_move_to(peer)) else {
+            return;
+        };
         match self.log_in_again(&name, &body, peer, now, fx) {
             Ok(session) => self.restorations.logins.entry(session).or_default().handshake = Some(*peer),
             Err((_, cause)) => self.shared.log_refusal(cause, &name, peer, now),
@@ -190,23 +210,31 @@ impl Gateway {
         } else if refused.contains(&stable_hash(name.as_bytes())) {
             return;
         }
-        let Some(body) = self.absent(name).filter(|_| self.devices.logging_in(name).is_none()) else {
+        let Some(body) =
+            self.stored_without_session(name).filter(|_| self.devices.find_logging_in(name).is_none())
+        else {
             return;
         };
-        let outcome =
-            (fx.via(&body.peer, body.local).ok_or((code::UNAVAILABLE, "no listener suits the device")))
-                .and_then(|via| self.log_in_again(name, &body, &Peer { via, ..body.peer }, now, fx));
+        let outcome = (fx
+            .closest_listener(&body.peer, body.local)
+            .ok_or((code::UNAVAILABLE, "no listener suits the device")))
+        .and_then(|via| self.log_in_again(name, &body, &Peer { via, ..body.peer }, now, fx));
         if let Err((_, cause)) = outcome {
             self.shared.warnings.log(NOT_RESTORED, cause, name, body.peer.address(), now);
         }
     }
 
     /// Returns a stored device that has no session here.
-    fn absent(&self, name: &str) -> Option<Snapshot> {
-        if self.devices.named(name).is_some() { None } else { Some(self.shared.storage.named(name)?.1) }
+    fn stored_without_session(&self, name: &str) -> Option<Snapshot> {
+        if self.devices.find_by_name(name).is_some() {
+            None
+        } else {
+            Some(self.shared.storage.find_by_name(name)?.1)
+        }
     }
 
-    /// Begins the login of a stored device, unless that has begun. The settings may have changed since its registration.
+    /// Begins the login of a stored device, unless it has begun already. The checks are repeated, as the settings may have
+    /// changed.
     fn log_in_again(
         &mut self,
         name: &str,
@@ -214,55 +242,60 @@ impl Gateway {
         peer: &Peer,
         now: Now,
         fx: &mut dyn Effects,
-    ) -> Result<SessionId, Refused> {
-        if let Some(session) = self.devices.logging_in(name) {
-            // A new registration must not be taken over by the old one.
-            return self.restorations.contains(session).then_some(session).ok_or(refusal(Reason::ServerBusy));
+    ) -> Result<SessionId, RequestRefusal> {
+        if let Some(session) = self.devices.find_logging_in(name) {
+            // Restoring the old registration must not take over a new registration that is logging in.
+            return self
+                .restorations
+                .contains(session)
+                .then_some(session)
+                .ok_or(refusal_for_reason(Reason::ServerBusy));
         }
-        if !self.shared.topics.admit(name, body.first_ip, fx.zone()) {
+        if !self.shared.topics.is_valid_endpoint_name(name, body.first_ip, fx.zone()) {
             return Err((code::FORBIDDEN, "ep is not valid as one topic level"));
         }
-        identity::check(name, peer, body.proof.as_ref(), &mut self.shared, now)?;
+        identity::check_name(name, peer, body.proof.as_ref(), &mut self.shared, now)?;
         let first_peer = Peer { ip: body.first_ip, ..*peer };
         let mut endpoint = Endpoint::new(name, first_peer, now.plus(EXCHANGE_LIFETIME_MS), &mut self.shared);
-        (endpoint.peer, endpoint.contact) = (*peer, Contact::Restored);
+        (endpoint.peer, endpoint.contact) = (*peer, ContactLevel::Restored);
         let (session, version) = (self.devices.insert(endpoint), body.registration.version());
         let login = Login { client_id: name, version: &version, ..Login::default() };
         if let Err(reason) = fx.reopen(session, peer, body.proof.as_ref(), &login) {
             self.devices.remove(session);
-            return Err(refusal(reason));
+            return Err(refusal_for_reason(reason));
         }
-        self.restorations.logins.insert(session, Waiting::default());
+        self.restorations.logins.insert(session, InputDuringLogin::default());
         Ok(session)
     }
 
-    /// Gives a device that has logged in its registration as the store has it now, and handles its datagrams.
-    pub(super) fn admit_restored(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
+    /// After the login of a restored device, loads its current registration from the store, and handles its buffered
+    /// datagrams.
+    pub(super) fn complete_restored_login(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let Some(Endpoint { name, peer, .. }) = self.devices.endpoint(session) else { return };
-        let stored = self.shared.storage.named(name).filter(|(_, body)| {
+        let stored = self.shared.storage.find_by_name(name).filter(|(_, body)| {
             body.peer.may_move_to(peer)
-                && self.devices.named(name).is_none()
+                && self.devices.find_by_name(name).is_none()
                 && self.shared.registrations.has_capacity(&body.registration)
         });
         let Some((record, body)) = stored else {
-            return self.end(session, refusal(Reason::ServerBusy), now, fx);
+            return self.remove_device(session, refusal_for_reason(Reason::ServerBusy), now, fx);
         };
-        // Commands must not go to the next user of a port.
+        // Commands must not go to another device that has got the same address and port since.
         let owns_address = record.address != 0
-            && self.devices.at(peer).is_none()
-            && self.shared.storage.at(peer).is_some_and(|(latest, _)| latest.key == record.key);
-        let Waiting { datagrams, handshake } = self.restorations.take(session);
-        self.devices.claim_name(session);
-        self.shared.storage.unheard.insert(session, Source::of(&record));
-        self.turn(session, now, fx, |activity, turn| {
+            && self.devices.find_by_peer(peer).is_none()
+            && self.shared.storage.find_by_address(peer).is_some_and(|(latest, _)| latest.key == record.key);
+        let InputDuringLogin { datagrams, handshake } = self.restorations.take(session);
+        self.devices.index_by_name(session);
+        self.shared.storage.unheard.insert(session, RecordVersion::from_record(&record));
+        self.run_device(session, now, fx, |activity, turn| {
             let endpoint = &mut *turn.endpoint;
-            (endpoint.phase, endpoint.owns_address) = (Phase::Registered, owns_address);
+            (endpoint.phase, endpoint.owns_address) = (RegistrationPhase::Registered, owns_address);
             endpoint.expires_at = now.plus(record.left_ms);
             turn.shared.registrations.replace(&mut endpoint.registration, body.registration);
             activity.inflight.observations.restore(body.observations, turn);
             activity.queue.resume_auto_observe(body.auto_observe, turn);
             if let Some(peer) = handshake {
-                greet(&peer, turn);
+                move_to_new_association(&peer, turn);
             }
         });
         for (from, datagram) in datagrams {
@@ -274,7 +307,7 @@ impl Gateway {
     pub(super) fn refuse_restored(
         &mut self,
         session: SessionId,
-        (code, cause): Refused,
+        (code, cause): RequestRefusal,
         now: Now,
         fx: &mut dyn Effects,
     ) {
@@ -283,22 +316,22 @@ impl Gateway {
             self.restorations.refused.extend((code == code::FORBIDDEN).then(|| stable_hash(name.as_bytes())));
         }
         for (from, datagram) in self.restorations.take(session).datagrams {
-            refusal_of(&datagram, code).into_iter().for_each(|answer| fx.send(&from, &answer));
+            encode_refusal(&datagram, code).into_iter().for_each(|answer| fx.send(&from, &answer));
         }
     }
 }
 
-/// Moves a device to a new association if its own has ended.
-fn greet(peer: &Peer, turn: &mut Turn) {
-    let is_reachable = turn.endpoint.owns_address && turn.fx.proof(&turn.endpoint.peer).is_some();
-    if turn.endpoint.phase == Phase::Registered && !is_reachable {
-        turn.follow(peer);
-        turn.endpoint.contact = Contact::Handshake;
+/// Moves a device to a new DTLS association if its previous association has ended.
+fn move_to_new_association(peer: &Peer, turn: &mut DeviceEnvironment) {
+    let is_reachable = turn.endpoint.owns_address && turn.fx.dtls_credential(&turn.endpoint.peer).is_some();
+    if turn.endpoint.phase == RegistrationPhase::Registered && !is_reachable {
+        turn.update_address(peer);
+        turn.endpoint.contact = ContactLevel::Handshake;
     }
 }
 
-/// A reset ends an observation, so a notification gets one only if the refusal is final.
-fn refusal_of(datagram: &[u8], code: u8) -> Option<Vec<u8>> {
+/// Encodes the refusal of a datagram. A Reset ends an observation, so a notification gets one only if the refusal is final.
+fn encode_refusal(datagram: &[u8], code: u8) -> Option<Vec<u8>> {
     let header = Message::parse_leniently(datagram).ok()?.header;
     if code::is_request(header.code) {
         return Some(header.response(code).encode());

@@ -25,7 +25,7 @@ fn registrations_updates_and_sends_come_in_blocks() {
             [(&first, CONTINUE), (&first, CONTINUE), (&last, code), (&first, CONTINUE), (&last, code)]
         {
             let [reply] = world.send(block);
-            assert_eq!((reply.header.code, reply.block(Block1)), (code, block.block(Block1)));
+            assert_eq!((reply.header.code, reply.block_option(Block1)), (code, block.block_option(Block1)));
         }
         assert_eq!(world.reported(pointer), ["/3/0/9"]);
     }
@@ -38,19 +38,19 @@ fn an_unfinished_registration_ends() {
     assert_eq!(world.ask(&first.clone().with_number(CoapOption::Size1, 1 << 20)).code, TOO_LARGE);
     assert_eq!((world.ask(&first).code, world.post("rd/d", "")), (CONTINUE, NOT_FOUND));
     world.wait(247_000);
-    assert_eq!((world.ends, world.uplinks), (vec![End::ProtocolError, End::TimedOut], vec![]));
+    assert_eq!((world.ends, world.uplinks), (vec![EndReason::ProtocolError, EndReason::TimedOut], vec![]));
 }
 
 #[test]
 fn a_long_write_takes_the_block_size_of_the_device_and_is_not_overtaken() {
-    let (mut world, text, mut assembly) = (World::with_device(""), TEXT.repeat(60), Assembly::default());
+    let (mut world, text, mut assembly) = (World::with_device(""), TEXT.repeat(60), BlockAssembly::default());
     world.write(&text);
     let [mut request] = world.command("execute", "/5/0/2");
-    assert_eq!((request.payload().len(), request.number(CoapOption::Size1)), (1024, Some(1500)));
+    assert_eq!((request.payload().len(), request.option_number(CoapOption::Size1)), (1024, Some(1500)));
     [request] = world
         .send(&request.header.response(TOO_LARGE).with_block(Block1, Block { exponent: 5, ..Block::FIRST }));
     for (bytes, code) in [(512, CONTINUE), (256, CHANGED), (256, CONTINUE), (256, CONTINUE), (220, CHANGED)] {
-        let block = request.block(Block1).unwrap();
+        let block = request.block_option(Block1).unwrap();
         let whole = assembly.add(block, request.payload(), 1500).unwrap();
         assert_eq!((request.payload().len(), whole), (bytes, (bytes == 220).then(|| text.clone().into())));
         [request] =
@@ -66,7 +66,7 @@ fn a_device_without_blocks_gets_one_datagram_or_the_write_fails() {
     (0..2).for_each(|_| world.write(&text));
     let [first] = world.expect();
     let [whole] = world.send(&first.header.response(BAD_OPTION));
-    assert_eq!((whole.block(Block1), whole.payload()), (None, text.as_bytes()));
+    assert_eq!((whole.block_option(Block1), whole.payload()), (None, text.as_bytes()));
     let [second] = world.send(&whole.header.response(CHANGED));
     let [] = world.send(&second.header.response(CHANGED));
     assert_eq!(world.reported("/data/code"), ["2.04", "4.08"]);
@@ -79,8 +79,13 @@ fn a_long_answer_starts_anew_when_its_value_changes() {
     for (number, tag, text) in
         [(0, b"a", "An earlier, longer value"), (1, b"b", TEXT), (0, b"b", TEXT), (1, b"b", TEXT)]
     {
-        assert_eq!(requests[0].block(Block2).map_or(0, |block| block.number), number);
-        world.deliver(&part(content(&requests[0], "").with(CoapOption::ETag, tag), Block2, number, text));
+        assert_eq!(requests[0].block_option(Block2).map_or(0, |block| block.number), number);
+        world.deliver(&part(
+            content(&requests[0], "").with_option(CoapOption::ETag, tag),
+            Block2,
+            number,
+            text,
+        ));
         requests = world.received();
     }
     assert_eq!(world.reported("/data/content/0/value"), [TEXT]);
@@ -111,7 +116,7 @@ fn the_blocks_of_two_notifications_are_not_mixed() {
         assert!(
             ack.header.kind == Acknowledgement
                 && request.header.token != token
-                && request.number(Observe).is_none()
+                && request.option_number(Observe).is_none()
         );
         request
     });
@@ -139,7 +144,7 @@ fn a_short_write_goes_whole_once_if_the_device_finds_its_first_block_malformed()
     world.write(&text);
     let [first] = world.expect();
     let [whole] = world.send(&first.header.response(BAD_REQUEST));
-    assert_eq!((whole.block(Block1), whole.payload()), (None, text.as_bytes()));
+    assert_eq!((whole.block_option(Block1), whole.payload()), (None, text.as_bytes()));
     let [] = world.send(&whole.header.response(BAD_REQUEST));
     assert_eq!(world.reported("/data/code"), ["4.00"]);
 }
@@ -174,15 +179,18 @@ fn an_answer_starts_anew_with_accept_when_its_format_changes() {
         let mut world = World::with_device("");
         let [observe] = world.command("observe", "/3/0");
         let [second] = world.send(&block(&observe, 0, 110).with_number(Observe, 0));
-        assert_eq!(second.number(CoapOption::Accept), None);
+        assert_eq!(second.option_number(CoapOption::Accept), None);
         world.deliver(&if is_beyond_end {
             second.header.response(BAD_OPTION)
         } else {
             block(&second, 1, 11_542)
         });
         while let Some(request) = world.received().pop() {
-            assert_eq!((request.number(CoapOption::Accept), request.number(Observe)), (Some(110), None));
-            let number = request.block(Block2).unwrap().number;
+            assert_eq!(
+                (request.option_number(CoapOption::Accept), request.option_number(Observe)),
+                (Some(110), None)
+            );
+            let number = request.block_option(Block2).unwrap().number;
             world.deliver(&block(&request, number, if number == 0 { 110 } else { last_format }));
         }
         assert_eq!(world.uplinks[0].1["msgType"], "observe");

@@ -60,10 +60,10 @@ fn a_failed_command_is_counted_and_has_no_uplink() {
     assert!(world.wait(29_999).is_empty());
     let request = world.wait(1).remove(0);
     assert_eq!(world.wait(61_999).iter().map(|copy| copy.header).collect::<Vec<_>>(), [request.header; 4]);
-    assert_eq!(take(&mut world.losses), [Loss::Rejected; 2]);
+    assert_eq!(take(&mut world.losses), [LossReason::Rejected; 2]);
     for ms in [31_001, 124_000] {
         assert!(world.wait(ms).is_empty());
-        assert_eq!(take(&mut world.losses), [Loss::Expired]);
+        assert_eq!(take(&mut world.losses), [LossReason::Expired]);
     }
     assert_eq!(world.reported("/msgType"), ["ack"]);
 }
@@ -88,7 +88,7 @@ fn queued_commands_follow_the_next_contact_in_order() {
         }
         let [] = world.command("read", "/5");
         assert!(world.wait(1000).is_empty());
-        assert_eq!(world.losses, [Loss::QueueFull]);
+        assert_eq!(world.losses, [LossReason::QueueFull]);
     }
 }
 
@@ -127,7 +127,7 @@ fn a_command_expires_in_the_queue() {
     let reboot = publication(r#"{"msgType":"execute","data":{"path":"/3/0/4"}}"#);
     world.event(world.session, Event::Message(Publish { properties: Properties::trusted(&list), ..reboot }));
     world.wait(5_001);
-    assert_eq!((world.post("rd/d", ""), world.losses), (CHANGED, vec![Loss::Expired]));
+    assert_eq!((world.post("rd/d", ""), world.losses), (CHANGED, vec![LossReason::Expired]));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn the_queue_has_a_limit_in_bytes() {
     let text = "x".repeat(900_000);
     (0..5).for_each(|_| world.write(&text));
     let [] = world.command("read", "/3");
-    assert_eq!(world.losses, [Loss::QueueFull]);
+    assert_eq!(world.losses, [LossReason::QueueFull]);
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn the_commands_of_a_silent_device_end_within_two_time_outs() {
     let mut world = World::with_device("");
     (0..100).for_each(|_| world.write("x"));
     assert_eq!(world.wait(2 * 93_000).len(), 10);
-    assert_eq!(take(&mut world.losses), [Loss::Expired; 100]);
+    assert_eq!(take(&mut world.losses), [LossReason::Expired; 100]);
 
     // One lost command costs no other.
     (0..3).for_each(|_| world.write("x"));

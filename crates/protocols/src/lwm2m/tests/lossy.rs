@@ -16,8 +16,8 @@ struct Network {
 
 impl Network {
     fn send(&mut self, message: &Message, now: Now) {
-        for _ in 0..[0, 0, 1, 1, 1, 1, 1, 1, 1, 2][self.random.number() as usize % 10] {
-            self.messages.push((now.plus(self.random.number() % 2000), message.clone()));
+        for _ in 0..[0, 0, 1, 1, 1, 1, 1, 1, 1, 2][self.random.next_u64() as usize % 10] {
+            self.messages.push((now.plus(self.random.next_u64() % 2000), message.clone()));
         }
     }
 
@@ -43,12 +43,17 @@ impl Device {
             return None;
         }
         Some(self.replies.entry(id).or_insert_with(|| {
-            let mut answer = if let Some(block) = message.block(Block1) {
+            let mut answer = if let Some(block) = message.block_option(Block1) {
                 self.written.extend(message.payload());
                 message.header.response(if block.more { CONTINUE } else { CHANGED }).with_block(Block1, block)
             } else {
                 assert_eq!(code, GET);
-                part(content(message, ""), Block2, message.block(Block2).map_or(0, |it| it.number), text)
+                part(
+                    content(message, ""),
+                    Block2,
+                    message.block_option(Block2).map_or(0, |it| it.number),
+                    text,
+                )
             };
             if id % 3 > 0 {
                 return answer;

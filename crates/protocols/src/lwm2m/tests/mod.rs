@@ -18,7 +18,7 @@ use mqtt::{Now, Reason};
 use serde_json::{Value, json};
 
 use super::{Gateway, Objects};
-use crate::coap::block::{Assembly, Block};
+use crate::coap::block::{Block, BlockAssembly};
 use crate::coap::code::*;
 use crate::coap::message::CoapOption::{self, Block1, Block2, Observe, UriPath, UriQuery};
 use crate::coap::message::Kind::{self, Acknowledgement, Confirmable, NonConfirmable, Reset};
@@ -26,7 +26,7 @@ use crate::coap::message::{Header, Message, Token};
 use crate::datagram::{Machine, Peer};
 use crate::recorder::{Call, Recorder};
 use crate::seed::Seed;
-use crate::session::{End, Event, Loss, Request, SessionId};
+use crate::session::{EndReason, Event, LossReason, Request, SessionId};
 
 struct World {
     gateway: Gateway,
@@ -42,8 +42,8 @@ struct World {
     /// The broker's answer to each uplink.
     verdict: Reason,
     uplinks: Vec<(String, Value)>,
-    losses: Vec<Loss>,
-    ends: Vec<End>,
+    losses: Vec<LossReason>,
+    ends: Vec<EndReason>,
 }
 
 impl World {
@@ -83,7 +83,7 @@ impl World {
             .map(|it| (UriPath, it))
             .chain(query.split_terminator('&').map(|it| (UriQuery, it)));
         options.fold(self.message(Confirmable, method, Token::default()), |it, (option, text)| {
-            it.with(option, text.as_bytes())
+            it.with_option(option, text.as_bytes())
         })
     }
 
@@ -228,11 +228,11 @@ fn empty(kind: Kind, request: &Message) -> Message {
 }
 
 fn paths(requests: &[Message]) -> Vec<String> {
-    requests.iter().map(|request| request.texts(UriPath).unwrap().join("/")).collect()
+    requests.iter().map(|request| request.option_texts(UriPath).unwrap().join("/")).collect()
 }
 
 /// Adds one block of 16 bytes.
 fn part(message: Message, option: CoapOption, number: u32, body: &str) -> Message {
-    let (block, payload) = Block { number, more: false, exponent: 0 }.cut(body.as_bytes()).unwrap();
+    let (block, payload) = Block { number, more: false, exponent: 0 }.slice_body(body.as_bytes()).unwrap();
     message.with_block(option, block).with_payload(payload)
 }

@@ -21,7 +21,7 @@ fn each_notification_is_published_once_and_only_a_new_one_moves_the_device() {
     assert_eq!(world.ask(&second).kind, Reset);
     assert_eq!(world.uplinks[0].0, "lwm2m/d/up/notify");
     assert_eq!(world.reported("/seqNum"), [2, 1]);
-    assert_eq!(world.gateway.channels(0).next().unwrap().1.address.port(), 2000);
+    assert_eq!(world.gateway.registered_devices(0).next().unwrap().1.address.port(), 2000);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn a_cancellation_has_the_token_of_its_observation() {
     let token = world.observe("/3/0/9");
     assert_eq!(world.observe("3/0/9/"), token);
     let [cancel] = world.command("cancel-observe", "/3/0/9");
-    assert_eq!((cancel.header.token, cancel.number(Observe)), (token, Some(1)));
+    assert_eq!((cancel.header.token, cancel.option_number(Observe)), (token, Some(1)));
     let [] = world.send(&empty(Acknowledgement, &cancel));
     assert_eq!(world.reported("/msgType"), ["ack"]);
     world.wait(30_000);
@@ -129,7 +129,7 @@ fn auto_observe_follows_a_repeated_registration_at_once() {
     world.post("rd?ep=d&lwm2m=1", "");
     let request = world.request(POST, "rd?ep=d&lwm2m=1").with_payload(b"</3/0>");
     let [created, observe] = world.send(&request);
-    assert_eq!((created.header.code, observe.number(Observe)), (CREATED, Some(0)));
+    assert_eq!((created.header.code, observe.option_number(Observe)), (CREATED, Some(0)));
 }
 
 #[test]

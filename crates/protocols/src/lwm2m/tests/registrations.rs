@@ -20,7 +20,7 @@ fn a_registration_logs_in_subscribes_and_publishes_before_it_is_confirmed() {
     assert!(matches!(&calls[1], Call::Subscribe { filter, .. } if filter == "lwm2m/d/dn/#"));
     for created in world.send::<2>(&request) {
         assert_eq!(
-            (created.header.code, created.texts(CoapOption::LocationPath).unwrap()),
+            (created.header.code, created.option_texts(CoapOption::LocationPath).unwrap()),
             (CREATED, vec!["rd", "d"])
         );
     }
@@ -90,7 +90,7 @@ fn an_update_renews_the_lifetime_and_is_reported_with_an_object_list() {
     let data =
         json!({"ep": "d", "lt": 20, "lwm2m": "1.0", "b": "U", "alternatePath": "/", "objectList": ["/4/0"]});
     assert_eq!(world.reported(""), [json!({"msgType": "update", "data": data})]);
-    assert_eq!((world.post("rd/d", ""), world.ends), (FORBIDDEN, vec![End::TimedOut]));
+    assert_eq!((world.post("rd/d", ""), world.ends), (FORBIDDEN, vec![EndReason::TimedOut]));
 
     let mut world =
         World::new(Lwm2m { update_msg_publish_condition: UpdateCondition::Always, ..Lwm2m::default() });
@@ -104,7 +104,10 @@ fn a_deregistration_is_confirmed_again_and_counts_the_waiting_commands() {
     let [] = world.command("read", "/3");
     let request = world.request(DELETE, "rd/d");
     assert_eq!([world.ask(&request).code, world.ask(&request).code], [DELETED; 2]);
-    assert_eq!((world.ends, world.losses, world.uplinks), (vec![End::Normal], vec![Loss::Expired], vec![]));
+    assert_eq!(
+        (world.ends, world.losses, world.uplinks),
+        (vec![EndReason::Normal], vec![LossReason::Expired], vec![])
+    );
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn a_second_registration_ends_the_first_and_gets_its_queue() {
         }
         assert_eq!(world.expect().map(|it| it.header.code), [CREATED, GET]);
         let channels: Vec<_> =
-            world.gateway.channels(0).map(|(_, it)| (it.address.port(), it.version)).collect();
+            world.gateway.registered_devices(0).map(|(_, it)| (it.address.port(), it.version)).collect();
         assert_eq!((channels, world.fx.open.len(), world.losses.len()), (vec![(port, "1.1".into())], 1, 0));
     }
 }
@@ -238,14 +241,14 @@ fn an_update_with_too_long_a_lifetime_gets_the_maximum() {
     world.wait(86_492_999);
     assert_eq!(world.post("rd/d", ""), CHANGED);
     world.wait(86_493_000);
-    assert_eq!(world.ends, [End::TimedOut]);
+    assert_eq!(world.ends, [EndReason::TimedOut]);
 }
 
 #[test]
 fn a_location_may_come_in_one_option_or_with_empty_segments() {
     let mut world = World::with_device("");
     assert_eq!(["rd/d/", "/rd/d"].map(|uri| world.post(uri, "")), [CHANGED; 2]);
-    let request = world.message(Confirmable, DELETE, Token::default()).with(UriPath, b"rd/d");
+    let request = world.message(Confirmable, DELETE, Token::default()).with_option(UriPath, b"rd/d");
     assert_eq!([world.ask(&request).code, world.ask(&request).code], [DELETED; 2]);
 }
 

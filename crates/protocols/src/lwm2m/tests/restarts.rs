@@ -4,7 +4,7 @@ use config::gateways::AutoObserve;
 
 use super::store::Cluster;
 use super::*;
-use crate::lwm2m::store::{Record, key_of};
+use crate::lwm2m::store::{Record, record_key};
 
 /// The device `d` has registered on node 1, and has an observation with this token.
 fn registered(query: &str) -> (Cluster, World, Token) {
@@ -17,7 +17,7 @@ fn registered(query: &str) -> (Cluster, World, Token) {
 }
 
 fn home(cluster: &Cluster) -> u64 {
-    cluster.state().records[&key_of("d")].home
+    cluster.state().records[&record_key("d")].home
 }
 
 fn send_request(world: &mut World) -> Message {
@@ -32,7 +32,10 @@ fn a_restored_device_gets_commands_and_notifies_without_a_new_uplink_or_write() 
     let (cluster, before, token) = registered("&lt=100");
     let (mut world, writes) = (cluster.start(1, Lwm2m::default()), cluster.state().writes);
     world.restore(&cluster);
-    assert!(world.gateway.channels(0).eq(before.gateway.channels(0)) && world.uplinks.is_empty());
+    assert!(
+        world.gateway.registered_devices(0).eq(before.gateway.registered_devices(0))
+            && world.uplinks.is_empty()
+    );
     let [read] = world.command("read", "/3/0/0");
     let [] = world.send(&content(&read, "Acme"));
     assert_eq!(paths(&[read]), ["a/3/0/0"]);
@@ -46,7 +49,7 @@ fn a_restored_device_gets_commands_and_notifies_without_a_new_uplink_or_write() 
     world.wait(149_999);
     assert!(world.ends.is_empty());
     world.wait(1);
-    assert_eq!((world.ends, cluster.state().records.len()), (vec![End::TimedOut], 0));
+    assert_eq!((world.ends, cluster.state().records.len()), (vec![EndReason::TimedOut], 0));
 }
 
 #[test]
@@ -114,7 +117,7 @@ fn a_new_port_for_each_notification_takes_no_write_for_each() {
     let stored_port = || {
         let mut next = cluster.start(1, Lwm2m::default());
         next.restore(&cluster);
-        next.gateway.channels(0).next().map(|(_, it)| it.address.port())
+        next.gateway.registered_devices(0).next().map(|(_, it)| it.address.port())
     };
     let notify_from = |world: &mut World, port: u16| {
         world.peer.port = port;
@@ -160,7 +163,7 @@ fn a_refused_login_ends_an_observation_only_if_it_is_final() {
         assert_eq!(take(&mut world.fx.calls).len(), 1);
         world.event(SessionId(0), Event::Ended(reason));
         assert_eq!(Vec::from_iter(world.received().iter().map(|it| it.header.code)), replies);
-        assert_eq!((home(&cluster), world.gateway.restoring()), (1, 0));
+        assert_eq!((home(&cluster), world.gateway.pending_restorations()), (1, 0));
     }
 }
 
@@ -170,7 +173,7 @@ fn a_restoration_never_replaces_a_new_registration() {
     let mut world = cluster.start(1, Lwm2m::default());
     let register = world.request(POST, "rd?ep=d&lwm2m=1.0");
     world.deliver(&register);
-    world.gateway.restore(vec![key_of("d")]);
+    world.gateway.restore(vec![record_key("d")]);
     assert_eq!(world.expect::<1>()[0].header.code, CREATED);
     world.restore(&cluster);
     assert_eq!((world.fx.open.len(), world.ends.len()), (1, 0));
@@ -195,7 +198,7 @@ fn a_stand_in_leaves_a_device_to_its_home_unless_it_has_heard_it() {
         if is_changed {
             first.post("rd/d?lt=5", "");
         }
-        world.gateway.review(homes);
+        world.gateway.recheck_restored_devices(homes);
         world.received();
         assert_eq!((world.names().len(), cluster.state().records.len()), (usize::from(stays), 1));
     }
@@ -206,7 +209,7 @@ fn commands_of_a_restored_device_never_go_to_the_next_user_of_its_port() {
     let (cluster, mut world, _) = registered("");
     world.post("rd?ep=other&lwm2m=1", "");
     let mut world = cluster.start(1, Lwm2m::default());
-    world.gateway.restore(vec![key_of("d")]);
+    world.gateway.restore(vec![record_key("d")]);
     let ([], []) = (world.expect(), world.command("read", "/3"));
     world.peer.port += 1;
     let update = world.request(POST, "rd/d");
@@ -265,7 +268,7 @@ fn auto_observe_goes_on_after_a_restart() {
     world.post("rd?ep=d&lwm2m=1", "</1/0>,</3/0>");
     let first = world.wait(2_000).remove(0);
     let mut world = cluster.start(1, settings());
-    world.gateway.restore(vec![key_of("d")]);
+    world.gateway.restore(vec![record_key("d")]);
     assert_eq!(paths(&world.received()), ["3/0"]);
     let notification = world.notification(Confirmable, first.header.token, 1);
     assert_eq!(world.ask(&notification).kind, Acknowledgement);
@@ -274,9 +277,9 @@ fn auto_observe_goes_on_after_a_restart() {
 #[test]
 fn a_record_of_format_1_is_read_and_a_damaged_one_is_ignored() {
     let body = b"\x01\x85\x83\x6d10.0.0.1:1000\x6c0.0.0.0:5683\x6810.0.0.1\x82\xf4\xf6\x84\x6d{\"lwm2m\":\"1\"}\x66/\n/3/0\x18\x3c\xf4\xf6\x80";
-    assert_eq!(key_of("d"), "c4eafac0d");
+    assert_eq!(record_key("d"), "c4eafac0d");
     for length in 0..=body.len() {
-        let (cluster, key) = (Cluster::default(), key_of("d"));
+        let (cluster, key) = (Cluster::default(), record_key("d"));
         let record = Record {
             key: key.clone(),
             left_ms: 9,

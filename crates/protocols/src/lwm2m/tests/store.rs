@@ -98,10 +98,10 @@ impl World {
         self.fx.identities.insert(association, identity.into());
         self.peer.association = Some(association);
         self.peer.credential = crate::lwm2m::store::stable_hash(identity.as_bytes()).try_into().ok();
-        self.gateway.note_handshake(&self.peer, self.now, &mut self.fx);
+        self.gateway.handle_handshake(&self.peer, self.now, &mut self.fx);
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.gateway.channels(0).map(|(_, channel)| channel.endpoint).collect()
+        self.gateway.registered_devices(0).map(|(_, channel)| channel.endpoint).collect()
     }
 }

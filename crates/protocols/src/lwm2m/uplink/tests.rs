@@ -47,12 +47,12 @@ fn run(script: &str) {
         let data = |name: &str| text().parse::<Json>().unwrap()["data"][name].take();
         match word.trim() {
             "command" => parsed = Command::parse(rest.as_bytes()),
-            "response" if rest == "ACK" => uplink = Ok(ack(&command().0)),
+            "response" if rest == "ACK" => uplink = Ok(encode_ack(&command().0)),
             "response" => {
                 let response = Response { code: code(rest), format, observe, payload: &payload };
-                uplink = Ok(answer(&command().0, &response, &objects, 4096).json);
+                uplink = Ok(from_response(&command().0, &response, &objects, 4096).json);
             }
-            "send" => uplink = send(format, &payload, &objects, 4096).map(|uplink| uplink.json),
+            "send" => uplink = from_send_request(format, &payload, &objects, 4096).map(|uplink| uplink.json),
             "request" => assert_eq!(command().1, request(rest), "{previous}"),
             "invalid" => assert_eq!(parsed, Err(rest.into()), "{previous}"),
             "refusal" => assert_eq!(uplink, Err(code(rest)), "{previous}"),

@@ -23,7 +23,7 @@ fn garbage_ends_no_session_but_silence_does() {
         world.gateway.receive(&world.peer, garbage, world.now, &mut world.fx);
     }
     world.wait(500_000).send(PING).gets(&[Pingresp]).wait(899_999).calls(&[]);
-    world.wait(1).calls(&[Call::Close(End::TimedOut)]).gets(&[]);
+    world.wait(1).calls(&[Call::Close(EndReason::TimedOut)]).gets(&[]);
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_second_connect_gets_its_connack_again_or_a_new_session() {
     world.send(again).gets(&[ACCEPTED]).calls(&[]).send(register(0, 1, "t")).gets(&[regack(3, 1, 0)]);
     world.send(connect("banned", 0)).verdict(Event::Ended(Reason::Banned)).gets(&[Connack { code: 1 }]);
     world.send(publish(0, 3, 0, b"x")).published(&["t x"]);
-    world.send(again).send(again).admit().gets(&[ACCEPTED]).calls(&[Call::Close(End::Lost)]);
+    world.send(again).send(again).admit().gets(&[ACCEPTED]).calls(&[Call::Close(EndReason::Lost)]);
     world.send(publish(0x20, 3, 1, b"x")).gets(&[puback(3, 1, 2)]);
     world.send(again).event(Event::Ended(Reason::SessionTakenOver)).admit().gets(&[ACCEPTED]);
     world.event(Event::Ended(Reason::AdministrativeAction)).gets(&[BYE]);
@@ -69,7 +69,7 @@ fn a_will_comes_before_the_login_and_changes_in_parts() {
         world.send(WillTopicUpd { flags, topic: topic.as_bytes() }).gets(&[WillTopicResp { code }]);
     }
     world.calls(&[will("gone", "2"), will("new", "2"), None].map(Call::SetWill));
-    world.send(BYE).gets(&[BYE]).calls(&[Call::Close(End::Normal)]);
+    world.send(BYE).gets(&[BYE]).calls(&[Call::Close(EndReason::Normal)]);
 }
 
 #[test]
@@ -119,9 +119,9 @@ fn a_sleeper_gets_all_its_messages_behind_a_new_port_and_then_pingresp() {
     world
         .deliver("ab", 0, 0, b"")
         .wait(1)
-        .calls(&[dropped("ab", Loss::Expired), Call::Close(End::Overslept)])
+        .calls(&[dropped("ab", LossReason::Expired), Call::Close(EndReason::Overslept)])
         .gets(&[]);
-    World::connected().send(sleep(0)).gets(&[BYE]).calls(&[Call::Close(End::Overslept)]);
+    World::connected().send(sleep(0)).gets(&[BYE]).calls(&[Call::Close(EndReason::Overslept)]);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_sleeper_may_be_late_by_half_of_a_short_sleep_and_a_tenth_of_a_long_one() {
     for (seconds, limit_ms) in [(4, 6_000), (60, 90_000), (61, 67_100), (u16::MAX, 72_088_500)] {
         let mut world = World::connected();
         world.send(sleep(seconds)).wait(limit_ms - 1).send(WAKE).event(Event::Pong).gets(&[BYE, Pingresp]);
-        world.wait(limit_ms - 1).calls(&[Call::Ping]).wait(1).calls(&[Call::Close(End::Overslept)]);
+        world.wait(limit_ms - 1).calls(&[Call::Ping]).wait(1).calls(&[Call::Close(EndReason::Overslept)]);
     }
 }
 
@@ -160,7 +160,7 @@ fn the_queue_of_a_sleeper_drops_its_oldest_messages_and_leaves_in_batches() {
         world.deliver("ab", 0, 0, payload);
     }
     world
-        .calls(&[dropped("ab", Loss::QueueFull)])
+        .calls(&[dropped("ab", LossReason::QueueFull)])
         .send(WAKE)
         .gets(&packets[1..17])
         .wait(5)
@@ -174,5 +174,5 @@ fn qos_minus_1_has_a_login_for_each_ip_address() {
     world.send(publish(0x62, AB, 0, b"1")).at(1, 2).send(publish(0x61, 2, 0, b"2")).admit();
     world.published(&["ab 1", "/predefined/topic/name/nice 2"]);
     world.at(2, 1).send(publish(0x62, AB, 0, b"3")).verdict(Event::Ended(Reason::Banned));
-    world.wait(30_000).calls(&[Call::Close(End::Normal)]).gets(&[]);
+    world.wait(30_000).calls(&[Call::Close(EndReason::Normal)]).gets(&[]);
 }

@@ -23,7 +23,7 @@ fn a_full_gateway_serves_a_new_device_and_recovers() {
 
     // A sleeper loses only QoS 0, also if the topic needs an id.
     world.deliver("ab", 0, 0, LONG).deliver("a/new", 1, 5, LONG);
-    world.send(connect("new", 0)).calls(&[dropped("ab", Loss::QueueFull)]);
+    world.send(connect("new", 0)).calls(&[dropped("ab", LossReason::QueueFull)]);
     world.gets(&[ACCEPTED, register(3, 5, "a/new")]).send(regack(3, 5, 0)).gets(&[publish(0x20, 3, 5, LONG)]);
 
     let name = "x".repeat(LONG.len());

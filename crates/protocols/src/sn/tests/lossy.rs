@@ -15,8 +15,9 @@ struct Wire {
 
 impl Wire {
     fn send(&mut self, packet: Packet<'_>, now: Now) {
-        for _ in 0..[0, 1, 1, 1, 2][self.random.number() as usize % 5] {
-            let delay = if self.random.number().is_multiple_of(5) { self.random.number() % 3_000 } else { 0 };
+        for _ in 0..[0, 1, 1, 1, 2][self.random.next_u64() as usize % 5] {
+            let delay =
+                if self.random.next_u64().is_multiple_of(5) { self.random.next_u64() % 3_000 } else { 0 };
             self.datagrams.push((now.plus(delay), packet.encode(&mut Vec::new()).into()));
         }
     }

@@ -137,7 +137,7 @@ fn a_disconnect_waits_for_the_pubcomp_that_the_gateway_owes() {
     let mut world = World::connected();
     world.deliver("ab", 2, 1, b"").send(puback(AB, 1, 0)).send(BYE).gets(&[publish(0x42, AB, 1, b"")]);
     world.ack(AckKind::Pubrel, 1).gets(&[BYE]);
-    world.calls(&[acked(AckKind::Pubrec, 1), acked(AckKind::Pubcomp, 1), Call::Close(End::Normal)]);
+    world.calls(&[acked(AckKind::Pubrec, 1), acked(AckKind::Pubcomp, 1), Call::Close(EndReason::Normal)]);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn requests_wait_in_their_order_for_the_login_and_for_capacity() {
         world.send(publish(2, AB, 0, &[0; 60_000]));
     }
     world
-        .calls(&[dropped("ab", Loss::QueueFull)])
+        .calls(&[dropped("ab", LossReason::QueueFull)])
         .send(publish(0x22, AB, 2, &[0; 60_000]))
         .gets(&[puback(AB, 2, 1)])
         .fx
@@ -193,16 +193,22 @@ fn messages_wait_in_their_order_for_a_regack() {
 #[test]
 fn a_message_that_cannot_arrive_is_reported_and_blocks_no_other() {
     let (mut world, large) = (World::connected(), vec![0; 65_499]);
-    world.deliver("t/1", 1, 1, &large).calls(&[dropped("t/1", Loss::TooLarge), acked(AckKind::Puback, 1)]);
+    world
+        .deliver("t/1", 1, 1, &large)
+        .calls(&[dropped("t/1", LossReason::TooLarge), acked(AckKind::Puback, 1)]);
     world.deliver("ab", 2, 2, &large).ack(AckKind::Pubrel, 2);
-    world.calls(&[dropped("ab", Loss::TooLarge), acked(AckKind::Pubrec, 2), acked(AckKind::Pubcomp, 2)]);
+    world.calls(&[
+        dropped("ab", LossReason::TooLarge),
+        acked(AckKind::Pubrec, 2),
+        acked(AckKind::Pubcomp, 2),
+    ]);
     world.deliver("ab", 0, 0, &large[1..]).gets(&[publish(2, AB, 0, &large[1..])]);
     world
         .deliver("t/1", 1, 3, b"")
         .send(regack(3, 3, 3))
-        .calls(&[dropped("t/1", Loss::Rejected), acked(AckKind::Puback, 3)]);
+        .calls(&[dropped("t/1", LossReason::Rejected), acked(AckKind::Puback, 3)]);
     world.deliver("t/1", 0, 0, b"").deliver("ab", 0, 0, b"").wait(19_999).gets(&[register(3, 3, "t/1"); 5]);
-    world.wait(1).gets(&[publish(2, AB, 0, b"")]).calls(&[dropped("t/1", Loss::Expired)]);
+    world.wait(1).gets(&[publish(2, AB, 0, b"")]).calls(&[dropped("t/1", LossReason::Expired)]);
 }
 
 #[test]

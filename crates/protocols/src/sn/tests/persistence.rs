@@ -136,14 +136,14 @@ fn a_sleeper_wakes_up_at_another_node_with_its_ids_its_will_and_its_duration() {
     );
     world.verdict(verdict(true)).deliver("one", 1, 7, b"x").gets(&[publish(0x20, 4, 7, b"x")]);
     world.send(puback(4, 7, 0)).event(Event::Pong).event(Event::Pong).gets(&[Pingresp]).fx.calls.clear();
-    world.wait(109_999).calls(&[]).wait(1).calls(&[Call::Close(End::Overslept)]);
+    world.wait(109_999).calls(&[]).wait(1).calls(&[Call::Close(EndReason::Overslept)]);
 }
 
 #[test]
 fn a_sleeper_without_a_session_is_told_so() {
     node(first_session(), true).0.send(WAKE).gets(&[BYE]).calls(&[]);
     let (mut world, _written) = node(slept(), true);
-    world.send(WAKE).verdict(verdict(false)).gets(&[BYE]).calls(&[Call::Close(End::Unwanted)]);
+    world.send(WAKE).verdict(verdict(false)).gets(&[BYE]).calls(&[Call::Close(EndReason::Unwanted)]);
     world.send(WAKE).verdict(Event::Ended(Reason::ClientIdNotValid)).gets(&[BYE]);
 }
 

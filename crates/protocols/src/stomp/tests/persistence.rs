@@ -67,12 +67,12 @@ fn a_forgotten_destination_that_holds_up_all_messages_is_an_error_until_it_is_un
         client
     };
     let mut client = blocked();
-    assert_eq!(client.at(30_000), [Call::Close(End::ProtocolError)]);
+    assert_eq!(client.at(30_000), [Call::Close(EndReason::ProtocolError)]);
     client.assert_error("The session has messages for t");
 
     let mut client = blocked();
     let left = Call::Unsubscribe { packet_id: 1, filter: "old".into() };
-    let dropped = Call::Dropped { topic: "t".into(), loss: Loss::Expired };
+    let dropped = Call::Dropped { topic: "t".into(), loss: LossReason::Expired };
     assert_eq!(client.send("UNSUBSCRIBE|destination:old||@"), [left, dropped, puback(1)]);
     assert_eq!(client.at(60_000), []);
 }

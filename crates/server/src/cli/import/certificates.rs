@@ -12,20 +12,20 @@ pub(super) struct OldDirs<'a> {
 }
 
 impl OldDirs<'_> {
-    /// Changes the file fields of a resource. A file in the old `etc` gets the path of its copy, and one in the old `data` becomes an
-    /// upload. The database has the content of uploads, and other paths stay.
-    pub fn adopt_files(&self, resource: &mut Value) {
+    /// Rewrites the file fields of a resource. A file in the old `etc` gets the path of its copy, and a file in the old
+    /// `data` becomes an upload. The database has the content of uploads, and other paths stay unchanged.
+    pub fn rewrite_file_fields(&self, resource: &mut Value) {
         let uploads = self.data.join("rules").join(resource["id"].as_str().unwrap_or_default());
         for name in ["cacertfile", "certfile", "keyfile"] {
             if let Some(field) = resource.pointer_mut(&format!("/config/{name}"))
-                && let Some(adopted) = self.adopted(field, &uploads)
+                && let Some(adopted) = self.rewritten_field(field, &uploads)
             {
                 *field = adopted;
             }
         }
     }
 
-    fn adopted(&self, field: &Value, uploads: &Path) -> Option<Value> {
+    fn rewritten_field(&self, field: &Value, uploads: &Path) -> Option<Value> {
         // An upload without content names a file that the node already has.
         let name = field.as_str().or(field["filename"].as_str().filter(|_| field["file"] == ""));
         let path = Path::new(name.filter(|name| !name.is_empty())?);
@@ -39,7 +39,7 @@ impl OldDirs<'_> {
             None => return Some(json!(path)),
         };
         let filename = path.file_name()?.to_str();
-        // The check of the resource reports a file that cannot be read.
+        // If the file cannot be read, the path is kept, and the later check of the resource reports it.
         Some(
             fs::read_to_string(file)
                 .map_or_else(|_| json!(path), |text| json!({"file": text, "filename": filename})),
@@ -67,7 +67,7 @@ mod tests {
             (json!(""), json!("")),
         ] {
             let mut resource = json!({"id": "w", "config": {"keyfile": old}});
-            OldDirs { etc: &etc, data }.adopt_files(&mut resource);
+            OldDirs { etc: &etc, data }.rewrite_file_fields(&mut resource);
             assert_eq!(resource["config"], json!({"keyfile": new}));
         }
     }

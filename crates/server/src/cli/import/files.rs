@@ -9,17 +9,17 @@ use std::path::{Component, Path, PathBuf};
 
 use platform::Clock;
 
-use super::old_data::OldData;
+use super::old_data::OldDataDir;
 
-/// Directories of the packages of EMQ X, and what is in their place in an installation.
+/// The directories of EMQ X's packages, each with the directory that replaces it in an installation.
 const PACKAGE_DIRS: [(&str, &str); 3] =
     [("/etc/emqx", "etc"), ("/var/lib/emqx", "data"), ("/var/log/emqx", "log")];
 
-/// Files by their path in an installation.
-pub(super) struct Files(BTreeMap<PathBuf, Content>);
+/// The contents of the imported files, by their path in an installation.
+pub(super) struct ImportedFiles(BTreeMap<PathBuf, FileContent>);
 
 #[derive(PartialEq)]
-enum Content {
+enum FileContent {
     Bytes {
         bytes: Vec<u8>,
         mode: u32,
@@ -28,19 +28,21 @@ enum Content {
     Link(PathBuf),
 }
 
-impl Files {
+impl ImportedFiles {
     /// Reads the directory of the settings.
-    pub fn read(etc: &Path) -> Result<Files, String> {
-        let mut files = Files(BTreeMap::new());
+    pub fn read(etc: &Path) -> Result<ImportedFiles, String> {
+        let mut files = ImportedFiles(BTreeMap::new());
         let mut dirs = vec![PathBuf::new()];
         while let Some(dir) = dirs.pop() {
-            let entries = fs::read_dir(etc.join(&dir)).map_err(|error| failed(&etc.join(&dir), error))?;
+            let entries =
+                fs::read_dir(etc.join(&dir)).map_err(|error| read_error_message(&etc.join(&dir), error))?;
             for entry in entries.flatten() {
                 let path = dir.join(entry.file_name());
                 if entry.path().is_dir() {
                     dirs.push(path);
                 } else {
-                    let content = Content::of(&entry.path()).map_err(|error| failed(&entry.path(), error))?;
+                    let content = FileContent::read_from(&entry.path())
+                        .map_err(|error| read_error_message(&entry.path(), error))?;
                     files.0.insert(Path::new("etc").join(path), content);
                 }
             }
@@ -49,10 +51,10 @@ impl Files {
     }
 
     /// Changes the paths in the settings that lead to the old directories, so that they lead to the installation.
-    pub fn moved(mut self, etc: &Path, data: &Path) -> Files {
+    pub fn with_rewritten_paths(mut self, etc: &Path, data: &Path) -> ImportedFiles {
         let (etc, data) = (etc.display().to_string(), data.display().to_string());
         for (path, content) in &mut self.0 {
-            if let Content::Bytes { bytes, .. } = content
+            if let FileContent::Bytes { bytes, .. } = content
                 && is_conf(path)
                 && let Ok(text) = std::str::from_utf8(bytes)
             {
@@ -65,10 +67,10 @@ impl Files {
     }
 
     /// Adds the lists of modules and plugins, and each file of the data directory that is the value of a setting.
-    pub fn with_data(mut self, data: &OldData) -> Result<Files, String> {
+    pub fn with_data_files(mut self, data: &OldDataDir) -> Result<ImportedFiles, String> {
         let mut names = vec![PathBuf::from("loaded_modules"), PathBuf::from("loaded_plugins")];
         for (_, content) in self.0.iter().filter(|(path, _)| is_conf(path)) {
-            let Content::Bytes { bytes, .. } = content else { continue };
+            let FileContent::Bytes { bytes, .. } = content else { continue };
             let text = String::from_utf8_lossy(bytes);
             let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
             let values = lines.filter_map(|line| line.split_once('=')?.1.trim().strip_prefix("data/"));
@@ -79,10 +81,10 @@ impl Files {
         }
         for name in names {
             let file = data.file(&name);
-            match Content::of(&file) {
+            match FileContent::read_from(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 content => {
-                    let content = content.map_err(|error| failed(&file, error))?;
+                    let content = content.map_err(|error| read_error_message(&file, error))?;
                     self.0.insert(Path::new("data").join(name), content);
                 }
             }
@@ -91,12 +93,12 @@ impl Files {
     }
 
     /// Writes the files to a directory that only this user can read and that is deleted when the result is dropped.
-    pub fn trial(&self) -> Result<Trial, String> {
+    pub fn write_to_temp_dir(&self) -> Result<TemporaryCopy, String> {
         let name = format!("emqx-import-{}-{}", std::process::id(), Clock::epoch().0);
         let dir = std::env::temp_dir().join(name);
         let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
         fs::DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
-        let trial = Trial(dir.clone());
+        let trial = TemporaryCopy(dir.clone());
         self.0.iter().try_for_each(|(path, content)| content.write(&dir.join(path))).map_err(failed)?;
         Ok(trial)
     }
@@ -106,15 +108,15 @@ impl Files {
         self.0.len()
     }
 
-    /// Writes the files to the installation. Before, it copies files that differ. Returns the directory with the copies, if there
-    /// are any.
+    /// Writes the files to the installation, after backing up existing files that differ. Returns the directory of the
+    /// backup, if there is one.
     pub fn write(&self, root: &Path) -> Result<Option<PathBuf>, String> {
         let backup = root.join("data/backup").join(Clock::epoch().0.to_string());
         let mut has_backup = false;
         for (path, content) in &self.0 {
             let file = root.join(path);
             let failed = |error: io::Error| format!("{} cannot be replaced: {error}", file.display());
-            if let Ok(old) = Content::of(&file) {
+            if let Ok(old) = FileContent::read_from(&file) {
                 if old == *content {
                     continue;
                 }
@@ -130,16 +132,16 @@ impl Files {
     }
 }
 
-impl Content {
-    fn of(file: &Path) -> io::Result<Content> {
+impl FileContent {
+    fn read_from(file: &Path) -> io::Result<FileContent> {
         let metadata = fs::symlink_metadata(file)?;
         if metadata.is_symlink() {
-            return fs::canonicalize(file).map(Content::Link);
+            return fs::canonicalize(file).map(FileContent::Link);
         }
-        Ok(Content::Bytes { bytes: fs::read(file)?, mode: metadata.permissions().mode() & 0o777 })
+        Ok(FileContent::Bytes { bytes: fs::read(file)?, mode: metadata.permissions().mode() & 0o777 })
     }
 
-    /// Writes a new file and renames it, so that a full disk does not damage the old one.
+    /// Writes a new file and renames it, so that a full disk does not damage the old file.
     fn write(&self, file: &Path) -> io::Result<()> {
         if let Some(dir) = file.parent() {
             fs::create_dir_all(dir)?;
@@ -151,8 +153,8 @@ impl Content {
             _ => {}
         }
         match self {
-            Content::Link(target) => symlink(target, &new)?,
-            Content::Bytes { bytes, mode } => {
+            FileContent::Link(target) => symlink(target, &new)?,
+            FileContent::Bytes { bytes, mode } => {
                 // Keys are never readable by others, not even for a moment.
                 let file = fs::OpenOptions::new().write(true).create_new(true).mode(*mode).open(&new);
                 file?.write_all(bytes)?;
@@ -164,16 +166,16 @@ impl Content {
 }
 
 /// A directory that is deleted when the value is dropped.
-pub(super) struct Trial(pub PathBuf);
+pub(super) struct TemporaryCopy(pub PathBuf);
 
-impl Drop for Trial {
+impl Drop for TemporaryCopy {
     fn drop(&mut self) {
-        // It is in the directory for temporary files, so it may stay if it cannot be deleted.
+        // An error is ignored, because the directory is among the system's temporary files and may stay there.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-fn failed(path: &Path, error: io::Error) -> String {
+fn read_error_message(path: &Path, error: io::Error) -> String {
     format!("{} cannot be read: {error}", path.display())
 }
 
@@ -219,8 +221,8 @@ mod tests {
         fs::create_dir_all(root.join("etc")).unwrap();
         fs::write(root.join("etc/emqx.conf"), "own").unwrap();
 
-        let files = Files::read(&old).unwrap().moved(&old, dir.path());
-        let trial = files.trial().unwrap();
+        let files = ImportedFiles::read(&old).unwrap().with_rewritten_paths(&old, dir.path());
+        let trial = files.write_to_temp_dir().unwrap();
         let place = trial.0.clone();
         assert_eq!(fs::read_to_string(place.join("etc/certs/cert.pem")).unwrap(), "1");
         assert_eq!(fs::metadata(&place).unwrap().permissions().mode() & 0o777, 0o700);

@@ -1,29 +1,29 @@
-//! The data directory of EMQ X 4.4. The operator may name it, its `mnesia`, or one of the databases there.
+//! The data directory of EMQ X 4.4. The operator may name that directory, its `mnesia` folder, or a database in that folder.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use emqx4::Database;
 
-pub(super) struct OldData {
+pub(super) struct OldDataDir {
     /// The directory with `loaded_plugins`, `rules` and `mnesia`.
     pub dir: PathBuf,
     /// The place of the database, for [`Database::find`].
     pub database: PathBuf,
 }
 
-impl OldData {
-    pub fn named(path: &Path) -> io::Result<OldData> {
+impl OldDataDir {
+    pub fn from_path(path: &Path) -> io::Result<OldDataDir> {
         let real = fs::canonicalize(path)?;
-        let is_database = Database::is_in(&real);
+        let is_database = Database::exists_in(&real);
         let above = |path: &Path| {
             let mnesia = if is_database { path.parent()? } else { path };
             let is_inside = mnesia.ends_with("mnesia") && !mnesia.join("mnesia").exists();
             fs::canonicalize(mnesia.parent().filter(|_| is_inside)?).ok()
         };
-        // `mnesia` may be a link to another disk, so the path counts first as it is written.
+        // `mnesia` may be a symbolic link to another disk, so the path is tried first without resolving links.
         let dir = above(&std::path::absolute(path)?).or_else(|| above(&real)).unwrap_or_else(|| real.clone());
-        Ok(OldData { database: if is_database { real } else { dir.clone() }, dir })
+        Ok(OldDataDir { database: if is_database { real } else { dir.clone() }, dir })
     }
 
     /// Returns the path of a file of the data directory. A database that was copied alone may have the file beside its tables.
@@ -58,7 +58,7 @@ mod tests {
             ("linked/mnesia/a@h", "linked", "disk/a@h"),
             ("disk/a@h", "disk/a@h", "disk/a@h"),
         ] {
-            let old = OldData::named(&root.join(named)).unwrap();
+            let old = OldDataDir::from_path(&root.join(named)).unwrap();
             assert_eq!((old.dir, old.database), (root.join(dir), root.join(database)), "{named}");
         }
     }

@@ -11,20 +11,20 @@ use serde::Serialize;
 use sha1::{Digest, Sha1};
 
 use super::super::texts;
-use crate::run::{self, Stored};
+use crate::run::{self, RecordCounts};
 
 /// SHA-1 of the private key that all packages of EMQ X since 4.1 contain.
 const EXAMPLE_KEY: &str = "2a9cc6bf7e28006d79f17a9de91e00289aa9c028";
-/// Most names in a line of the text. The JSON has all of them.
+/// Maximum number of names in a line of the text report. The JSON report has all names.
 const NAMES_MAX: usize = 20;
 
 #[derive(Default, Serialize)]
-pub(super) struct Report {
+pub(super) struct ImportReport {
     /// Directory of the installation that takes over the data.
     pub installation: PathBuf,
     /// Directory of the old database.
     pub database: Option<PathBuf>,
-    /// Process of the old node, if it runs.
+    /// The process id of the old node, if it is running.
     pub running: Option<u32>,
     /// Files of the old database that cannot be read, a line each.
     pub unreadable: Vec<String>,
@@ -33,22 +33,22 @@ pub(super) struct Report {
     pub missing_plugins: Option<String>,
     /// Number of files that are copied to this installation.
     pub files: usize,
-    /// Numbers of records that are taken over.
-    found: Stored,
+    /// The numbers of records to import, by kind.
+    found: RecordCounts,
     /// Names of things that are not taken over, by their kind and the reason.
     left_out: BTreeMap<String, BTreeSet<String>>,
     /// Facts that the operator should know, a line each.
     pub notes: Vec<String>,
     /// Reasons why the node would not start, or not with all listeners.
     faults: Vec<String>,
-    /// Numbers of new records, after the import.
-    pub stored: Option<Stored>,
+    /// The numbers of newly stored records, by kind. Set after the import.
+    pub stored: Option<RecordCounts>,
     /// Directory with copies of the files that were replaced.
     pub backup: Option<PathBuf>,
 }
 
 /// Returns a note for each list of plugins or modules that the node would not find.
-pub(super) fn missing_lists(settings: &Settings) -> impl Iterator<Item = String> {
+pub(super) fn missing_list_notes(settings: &Settings) -> impl Iterator<Item = String> {
     let lists = [&settings.modules.plugin_file, &settings.modules.module_file];
     lists.into_iter().filter(|list| !list.path.exists()).map(|list| {
         format!(
@@ -58,8 +58,8 @@ pub(super) fn missing_lists(settings: &Settings) -> impl Iterator<Item = String>
     })
 }
 
-/// Returns the advice if nothing says which plugins checked the logins of the old node.
-pub(super) fn missing_plugins(settings: &Settings, old_data: &Path) -> Option<String> {
+/// Returns advice for the operator if no file or setting says which authentication plugins the old node used.
+pub(super) fn missing_plugins_advice(settings: &Settings, old_data: &Path) -> Option<String> {
     let list = &settings.modules.plugin_file;
     let is_known =
         list.path.exists() || !list.forced.is_empty() || settings.values.entry("plugins.enabled").is_some();
@@ -73,12 +73,12 @@ pub(super) fn missing_plugins(settings: &Settings, old_data: &Path) -> Option<St
     })
 }
 
-impl Report {
-    /// Examines the settings. `shown` makes the texts name the files of this installation.
-    pub fn new(settings: &Settings, shown: impl Fn(&str) -> String) -> Report {
-        let mut report = Report::default();
+impl ImportReport {
+    /// Checks the settings. `shown` rewrites the paths in each text to those of this installation.
+    pub fn new(settings: &Settings, shown: impl Fn(&str) -> String) -> ImportReport {
+        let mut report = ImportReport::default();
         let mut notes = settings.warnings.clone();
-        match run::examine(settings) {
+        match run::check_start_files(settings) {
             Ok(found) => {
                 notes.extend(found.warnings);
                 let closed =
@@ -90,7 +90,7 @@ impl Report {
         }
         notes.extend(settings.exposures().into_iter().map(|exposure| exposure.text));
         notes.extend(settings.session_risks());
-        notes.extend(texts::without_effect(settings, |key| !settings.values.is_as_shipped(key)));
+        notes.extend(texts::settings_without_effect(settings, |key| !settings.values.is_as_shipped(key)));
         report.notes.extend(notes.iter().map(|note| shown(note)));
         let keys = settings.all_listeners().filter_map(|listener| listener.tls.as_ref());
         let mut keys = keys.flat_map(|tls| tls.certificates.iter().map(|(_, key)| key));
@@ -106,8 +106,8 @@ impl Report {
         report
     }
 
-    /// Removes from the data what had no effect in the old node, and counts the rest.
-    pub fn describe(&mut self, settings: &Settings, data: &mut Data) {
+    /// Removes the data that had no effect in the old node, lists it as left out, and counts the rest.
+    pub fn filter_and_count(&mut self, settings: &Settings, data: &mut Data) {
         let is_on = |name: &str| settings.modules.plugins.is_listed_on(name);
         let mut leave_out = |kind: &str, why: &str, names: BTreeSet<String>| {
             if !names.is_empty() {
@@ -163,7 +163,7 @@ impl Report {
         }
         let accounts = |kind| data.accounts.keys().filter(|(of, _)| *of == kind).count();
         let records = |kind| data.rule_records.iter().filter(|record| record.kind == kind).count();
-        self.found = Stored {
+        self.found = RecordCounts {
             users: data.users.len(),
             rights: data.acl.len(),
             bans: data.bans.len(),

@@ -1,6 +1,6 @@
 //! An acknowledged message reaches each subscriber of its topic, and one member of each shared group. Nobody else gets it.
 
-use config::Overflow;
+use config::OverflowPolicy;
 
 use crate::quorum::history::{Audience, History};
 use crate::quorum::plan::Plan;
@@ -26,9 +26,9 @@ pub fn all_arrived(history: &History, plan: &Plan, troubles: &Troubles) -> Verdi
         .filter(|(_, message)| Audience::Limited.wants(&message.topic));
     let last_dropped = limited
         .nth(limit.len)
-        .filter(|_| limit.overflow == Overflow::DropOldest)
+        .filter(|_| limit.overflow == OverflowPolicy::DropOldest)
         .map(|(number, _)| number as u64);
-    let has_imports = limit.overflow == Overflow::DropOldest && history.forks.any_since(0);
+    let has_imports = limit.overflow == OverflowPolicy::DropOldest && history.forks.any_since(0);
     for (number, message) in history.acknowledged().filter(|(_, message)| message.delay.is_none()) {
         for audience in history.audiences.iter().filter(|audience| audience.wants(&message.topic)) {
             let is_cut = *audience == Audience::Limited && (Some(number) <= last_dropped || has_imports);

@@ -1,6 +1,6 @@
 //! The queue of an absent client keeps its limit. `acked.rs` checks that it has the right messages.
 
-use config::Overflow;
+use config::OverflowPolicy;
 
 use crate::quorum::history::{Audience, History};
 use crate::quorum::plan::QueueLimit;
@@ -24,7 +24,7 @@ impl FirstReturn {
         let is_queued = |acknowledged_at: Option<u64>| acknowledged_at < self.0;
         let queued = history.acknowledged().filter(|(_, message)| is_queued(message.acknowledged_at));
         let count = queued.filter(|(_, message)| message.receivers.contains(&Audience::Limited)).count();
-        let max = limit.len + if limit.overflow == Overflow::Refuse { IN_FLIGHT_MAX } else { 0 };
+        let max = limit.len + if limit.overflow == OverflowPolicy::Refuse { IN_FLIGHT_MAX } else { 0 };
         let is_excused = history.forks.any_since(0) || troubles.old_node.since(0);
         require(count <= max || is_excused, "queue-limit", || {
             format!("a queue has kept {count} messages with {limit:?}")

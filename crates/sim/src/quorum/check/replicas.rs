@@ -18,8 +18,11 @@ pub fn is_at_rest(world: &World) -> bool {
 
 /// To be called while they are at rest.
 pub fn are_equal(world: &World) -> Verdict {
-    let states: Vec<_> =
-        world.hosts.iter().filter_map(|host| Some(host.replica()?.sessions().image().comparable())).collect();
+    let states: Vec<_> = world
+        .hosts
+        .iter()
+        .filter_map(|host| Some(host.replica()?.sessions().image().into_comparable_pieces()))
+        .collect();
     require(states.iter().all(|state| *state == states[0]), "replicas", || {
         "the same entries gave different states".into()
     })

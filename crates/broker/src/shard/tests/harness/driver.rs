@@ -10,10 +10,10 @@ use mqtt::{Epoch, Message, MessageRef, Now};
 use crate::client::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
-use crate::effects::{Effects, Extent, InterestChange, Passing, Pressure, Ticket, Wait};
-use crate::event::{Cause, Event};
+use crate::effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
+use crate::event::{ConnectionEndCause, Event};
 use crate::holders::HolderChange;
-use crate::retained::{Retained, Search};
+use crate::retained::{Retained, RetainedSearch};
 use crate::routes::{Destination, Interest};
 
 pub struct Driver {
@@ -23,10 +23,10 @@ pub struct Driver {
     pub(super) written: BTreeSet<ConnId>,
     /// Connections whose output waits for the session log.
     pub(super) unstored: BTreeSet<ConnId>,
-    pub closed: Vec<(ConnId, Cause)>,
+    pub closed: Vec<(ConnId, ConnectionEndCause)>,
     pub paused: Vec<ConnId>,
     /// Connections from which only one kind of packets is read.
-    pub(super) held_back: BTreeMap<ConnId, Passing>,
+    pub(super) held_back: BTreeMap<ConnId, AllowedPackets>,
     /// Connections from which the driver does not read.
     pub unread: Vec<ConnId>,
     pub forwards: VecDeque<(Destination, Vec<u8>)>,
@@ -34,12 +34,12 @@ pub struct Driver {
     pub claims: VecDeque<(String, Option<Stamp>)>,
     /// Requests for exclusive filters, and released ones.
     pub(super) exclusive: VecDeque<ExclusiveEffect>,
-    pub tickets: VecDeque<(Extent, Ticket)>,
+    pub tickets: VecDeque<(RouteSyncScope, Ticket)>,
     pub stored: VecDeque<Ticket>,
     pub retained: Retained,
     /// Writes of retained messages that other shards have not got.
     pub(super) retained_writes: Vec<(Message, Stamp)>,
-    pub disk: Wait,
+    pub disk: Completion,
     /// While this is set, nothing reaches the disk, and the tickets that wait for the session log collect here.
     pub unsynced: Option<Vec<Ticket>>,
     pub takes_offers: bool,
@@ -47,7 +47,7 @@ pub struct Driver {
     /// Delayed messages with their keys, and their maximum number.
     pub delayed: Vec<(Key, Message)>,
     pub delayed_max: usize,
-    pub routes: Wait,
+    pub routes: Completion,
     pub interest_changes: Vec<String>,
     pub(super) holder_changes: Vec<HolderChange>,
     pub dropped: Vec<(Destination, DropReason, u64)>,
@@ -79,13 +79,13 @@ impl Driver {
             tickets: VecDeque::new(),
             stored: VecDeque::new(),
             retained: Retained::default(),
-            disk: Wait::Over,
+            disk: Completion::Over,
             unsynced: None,
             takes_offers: true,
             pressure: Pressure::None,
             delayed: Vec::new(),
             delayed_max: 2,
-            routes: Wait::Later,
+            routes: Completion::Later,
             interest_changes: Vec::new(),
             holder_changes: Vec::new(),
             dropped: Vec::new(),
@@ -114,7 +114,7 @@ impl Effects for Driver {
         self.outs.entry(conn).or_default()
     }
 
-    fn close(&mut self, conn: ConnId, cause: Cause) {
+    fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         assert!(!self.closed.iter().any(|(c, _)| *c == conn), "a connection is closed once");
         self.closed.push((conn, cause));
         self.resume(conn);
@@ -124,13 +124,13 @@ impl Effects for Driver {
         self.paused.push(conn);
     }
 
-    fn hold_back(&mut self, conn: ConnId, but: Passing) {
+    fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets) {
         self.held_back.insert(conn, but);
     }
 
     fn let_pings_pass(&mut self, conn: ConnId) {
-        if let Some(passing @ Passing::Messages) = self.held_back.get_mut(&conn) {
-            *passing = Passing::MessagesAndPings;
+        if let Some(passing @ AllowedPackets::Messages) = self.held_back.get_mut(&conn) {
+            *passing = AllowedPackets::MessagesAndPings;
         }
     }
 
@@ -146,7 +146,7 @@ impl Effects for Driver {
         self.paused.retain(|c| *c != conn);
     }
 
-    fn is_read(&self, conn: ConnId, _: Now) -> bool {
+    fn is_being_read(&self, conn: ConnId, _: Now) -> bool {
         !self.unread.contains(&conn) && !self.paused.contains(&conn) && !self.held_back.contains_key(&conn)
     }
 
@@ -154,7 +154,7 @@ impl Effects for Driver {
         self.forwards.push_back((destination, frame.concat()));
     }
 
-    fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {
+    fn report_dropped_for_peer(&mut self, peer: Destination, reason: DropReason, count: u64) {
         self.dropped.push((peer, reason, count));
     }
 
@@ -166,25 +166,25 @@ impl Effects for Driver {
         self.interest_changes.push(format!("{change:?}"));
     }
 
-    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait {
-        if extent == Extent::Node && self.routes == Wait::Over {
-            return Wait::Over;
+    fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
+        if extent == RouteSyncScope::Node && self.routes == Completion::Over {
+            return Completion::Over;
         }
         self.tickets.push_back((extent, ticket));
-        Wait::Later
+        Completion::Later
     }
 
-    fn sessions_stored(&mut self, ticket: Ticket) -> Wait {
-        let Some(tickets) = &mut self.unsynced else { return Wait::Over };
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
+        let Some(tickets) = &mut self.unsynced else { return Completion::Over };
         tickets.push(ticket);
-        Wait::Later
+        Completion::Later
     }
 
     fn pressure(&self) -> Pressure {
         self.pressure
     }
 
-    fn takes_offer(&self, _: u64) -> bool {
+    fn accepts_offer(&self, _: u64) -> bool {
         self.takes_offers
     }
 
@@ -192,15 +192,15 @@ impl Effects for Driver {
         self.claims.push_back((client.to_string(), stamp));
     }
 
-    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+    fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         self.exclusive.push_back(ExclusiveEffect::Ask(Arc::clone(client), filters.to_vec(), ticket));
     }
 
-    fn give_back(&mut self, filter: &str, ticket: Ticket) {
+    fn release_exclusive(&mut self, filter: &str, ticket: Ticket) {
         self.exclusive.push_back(ExclusiveEffect::GiveBack(filter.to_owned(), ticket));
     }
 
-    fn stamp(&mut self) -> Stamp {
+    fn next_stamp(&mut self) -> Stamp {
         self.stamps += 1;
         Stamp { time: (self.epoch << 16) + self.stamps, node: self.node }
     }
@@ -210,15 +210,20 @@ impl Effects for Driver {
         self.handoffs.push_back((peer, bytes.to_vec()));
     }
 
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
-        let now = self.stamp();
+    fn retain(
+        &mut self,
+        message: &Message,
+        at: Option<Stamp>,
+        ticket: Ticket,
+    ) -> (Completion, Option<Stamp>) {
+        let now = self.next_stamp();
         let written = match at {
             Some(at) => (self.retained.write_at(message, at) == Ok(true)).then_some(at),
             None => self.retained.write(message, now).ok(),
         };
-        let Some(stamp) = written else { return (Wait::Over, None) };
+        let Some(stamp) = written else { return (Completion::Over, None) };
         self.retained_writes.push((message.clone(), stamp));
-        if self.disk == Wait::Later {
+        if self.disk == Completion::Later {
             self.stored.push_back(ticket);
         }
         (self.disk, Some(stamp))
@@ -232,7 +237,7 @@ impl Effects for Driver {
         self.retained.put(message, stamp);
     }
 
-    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+    fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         let has_capacity = self.delayed.len() < self.delayed_max;
         if has_capacity {
             self.delayed.push((delayed::key(due, stamp), message.to_message()));
@@ -241,13 +246,13 @@ impl Effects for Driver {
         has_capacity
     }
 
-    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         self.retained.matches(search, self.epoch, into)
     }
 
-    fn event(&mut self, event: Event<'_>) {
+    fn report_event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
-        let (client, message) = event.about();
+        let (client, message) = event.client_and_message();
         for _ in self.selection.observers(event.kind(), client, message) {
             let what = match event {
                 Event::Dropped { reason, .. } => format!("{reason:?}"),

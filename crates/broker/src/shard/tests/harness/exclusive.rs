@@ -5,16 +5,16 @@ use mqtt::Now;
 use super::driver::ExclusiveEffect;
 use super::{Harness, Machine};
 use crate::effects::Effects;
-use crate::exclusive::{Asker, Effect, Exclusive};
+use crate::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
 use crate::routes::Destination;
 
 impl Harness {
     /// Gives an input to the exclusive claims of a node, and carries out the effects.
-    pub fn decide(&mut self, node: usize, input: impl FnOnce(&mut Exclusive, &mut Vec<Effect>)) {
+    pub fn decide(&mut self, node: usize, input: impl FnOnce(&mut ExclusiveClaims, &mut Vec<Effect>)) {
         let mut out = Vec::new();
         input(&mut self.exclusive[node], &mut out);
         for effect in out {
-            let (now, shard) = (Now(self.now), |asker: Asker| {
+            let (now, shard) = (Now(self.now), |asker: ClaimRequester| {
                 move |m: &&mut Machine| (m.node, m.number) == (node, asker.shard)
             });
             match effect {
@@ -36,9 +36,9 @@ impl Harness {
     pub fn exclusive_filters(&self) -> Vec<(usize, String, String)> {
         let text = |node: usize| move |(f, c): (&str, &str)| (node, f.to_owned(), c.to_owned());
         let mut held: Vec<_> =
-            self.exclusive.iter().enumerate().flat_map(|(n, node)| node.held().map(text(n))).collect();
+            self.exclusive.iter().enumerate().flat_map(|(n, node)| node.held_claims().map(text(n))).collect();
         let mut had: Vec<_> =
-            self.machines.iter().flat_map(|m| m.shard.exclusive().map(text(m.node))).collect();
+            self.machines.iter().flat_map(|m| m.shard.exclusive_filters().map(text(m.node))).collect();
         held.sort();
         had.sort();
         assert_eq!(held, had);
@@ -51,13 +51,19 @@ impl Harness {
             while let Some(alone) = self.machines[from].driver.exclusive.pop_front() {
                 moved = true;
                 let m = &mut self.machines[from];
-                let (node, shard, stamp) = (m.node, m.number, m.driver.stamp());
+                let (node, shard, stamp) = (m.node, m.number, m.driver.next_stamp());
                 self.decide(node, |exclusive, out| match alone {
                     ExclusiveEffect::Ask(client, filters, ticket) => {
-                        exclusive.ask(Asker { shard, ticket }, &client, filters, stamp, out);
+                        exclusive.request_filters(
+                            ClaimRequester { shard, ticket },
+                            &client,
+                            filters,
+                            stamp,
+                            out,
+                        );
                     }
                     ExclusiveEffect::GiveBack(filter, ticket) => {
-                        exclusive.give_back(Asker { shard, ticket }, &filter, out);
+                        exclusive.release_filter(ClaimRequester { shard, ticket }, &filter, out);
                     }
                 });
             }
@@ -69,12 +75,14 @@ impl Harness {
             moved = true;
             for to in (0..self.exclusive.len()).filter(|to| *to != from) {
                 let peer = Destination::peer(from as u16);
-                self.decide(to, |exclusive, out| exclusive.peer_entry(peer, &filter, is.as_deref(), out));
+                self.decide(to, |exclusive, out| {
+                    exclusive.update_peer_claim(peer, &filter, is.as_deref(), out)
+                });
             }
         }
         while let Some((node, round)) = self.rounds.pop_front() {
             moved = true;
-            self.decide(node, |exclusive, out| exclusive.known(round, true, out));
+            self.decide(node, |exclusive, out| exclusive.finish_round(round, true, out));
         }
         moved
     }

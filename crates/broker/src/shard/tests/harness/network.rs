@@ -6,7 +6,7 @@ use cluster::Stamp;
 use mqtt::{Now, Reason};
 
 use super::{Harness, peer};
-use crate::registry::Absence;
+use crate::registry::AbsenceReason;
 use crate::routes::{Change, Destination};
 
 impl Harness {
@@ -19,11 +19,11 @@ impl Harness {
 
     /// Splits the network while messages are in flight.
     pub fn separate(&mut self, sides: &[usize]) {
-        self.separate_as(sides, Absence::OutOfReach);
+        self.separate_as(sides, AbsenceReason::OutOfReach);
     }
 
     /// Splits the network; nodes on different sides count as ended or out of reach.
-    pub fn separate_as(&mut self, sides: &[usize], absence: Absence) {
+    pub fn separate_as(&mut self, sides: &[usize], absence: AbsenceReason) {
         self.sides = sides.to_vec();
         for (node, other) in self.pairs().filter(|(node, other)| sides[*node] != sides[*other]) {
             self.mask(node, other, absence);
@@ -54,23 +54,23 @@ impl Harness {
     }
 
     /// Tells a node that another one is down.
-    pub(super) fn mask(&mut self, node: usize, other: usize, absence: Absence) {
+    pub(super) fn mask(&mut self, node: usize, other: usize, absence: AbsenceReason) {
         let (destination, now) = (peer(other), Now(self.now));
         let (own, others) = (self.machines_of(node), self.machines_of(other));
         let was_up = self.masked.insert((node, other), absence).is_none();
-        self.exclusive[node].mask(destination);
+        self.exclusive[node].mark_unreachable(destination);
         self.late_handoffs.retain(|(from, to, _)| !(own.contains(from) && others.contains(to)));
         for at in own {
             let m = &mut self.machines[at];
-            if absence == Absence::OutOfReach {
+            if absence == AbsenceReason::OutOfReach {
                 m.driver.interest.apply(&Change::OutOfReach { destination });
                 let filters = m.lasting.values().flatten().map(|filter| Arc::from(filter.as_str()));
-                self.holders[node].peer_silent(destination, filters.collect::<Vec<_>>().iter(), now);
+                self.holders[node].begin_absence(destination, filters.collect::<Vec<_>>().iter(), now);
             } else {
                 m.driver.interest.apply(&Change::Mask { destination });
                 self.holders[node].end_absence(destination);
             }
-            m.shard.peer_masked(destination, absence, now, &mut m.driver);
+            m.shard.handle_peer_down(destination, absence, now, &mut m.driver);
             for (from, to, frame) in self.late_forwards.iter().filter(|_| was_up) {
                 if *from == at && others.contains(to) && crate::frame_has_picks(frame) {
                     m.shard.frame_unacknowledged(destination, frame, &mut m.driver);
@@ -86,10 +86,10 @@ impl Harness {
         }
         let (destination, own) = (peer(other), self.machines_of(node));
         self.holders[node].end_absence(destination);
-        self.decide(node, |exclusive, out| exclusive.unmask(destination, out));
+        self.decide(node, |exclusive, out| exclusive.mark_reachable(destination, out));
         for m in &mut self.machines[own] {
             m.driver.interest.apply(&Change::Unmask { destination });
-            m.shard.peer_unmasked(destination, Now(self.now), &mut m.driver);
+            m.shard.handle_peer_back(destination, Now(self.now), &mut m.driver);
         }
     }
 
@@ -121,8 +121,8 @@ impl Harness {
         let (peer, now) = (self.destination(to, from), Now(self.now));
         let m = &mut self.machines[to];
         match stamp {
-            Some(stamp) => m.shard.peer_claim(peer, &client.into(), stamp, now, &mut m.driver),
-            None => m.shard.peer_release(peer, client, now),
+            Some(stamp) => m.shard.handle_peer_claim(peer, &client.into(), stamp, now, &mut m.driver),
+            None => m.shard.handle_peer_release(peer, client, now),
         }
     }
 
@@ -142,7 +142,7 @@ impl Harness {
             return self.late_forwards.push((from, to, bytes));
         }
         let (back, m) = (self.destination(to, from), &mut self.machines[to]);
-        m.shard.forwarded(back, &bytes, &mut m.driver);
+        m.shard.receive_forwarded(back, &bytes, &mut m.driver);
     }
 
     pub fn destination(&self, from: usize, to: usize) -> Destination {
@@ -172,11 +172,11 @@ impl Harness {
         for from in 0..self.machines.len() {
             let m = &mut self.machines[from];
             while let Some((_, ticket)) = m.driver.tickets.pop_front() {
-                m.shard.routes_in(ticket, now, &mut m.driver);
+                m.shard.on_routes_synced(ticket, now, &mut m.driver);
                 moved = true;
             }
             while let Some(ticket) = m.driver.stored.pop_front_if(|_| m.driver.unsynced.is_none()) {
-                m.shard.release(ticket, Reason::Success, now, &mut m.driver);
+                m.shard.release_hold(ticket, Reason::Success, now, &mut m.driver);
                 moved = true;
             }
             moved |= !self.cut && self.send_all(from);

@@ -13,7 +13,7 @@ use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
 use crate::client::ConnId;
-use crate::event::Cause;
+use crate::event::ConnectionEndCause;
 use crate::{ConnInfo, Endpoint, Gateway};
 
 /// A connection of a test.
@@ -103,7 +103,7 @@ impl Harness {
         let packet = Packet::decode(c.version, &frame).unwrap();
         let m = &mut self.machines[c.at];
         assert!(!m.driver.paused.contains(&c.conn), "nothing is read from a paused connection");
-        m.shard.packet(c.conn, packet, Now(self.now), &mut m.driver);
+        m.shard.handle_packet(c.conn, packet, Now(self.now), &mut m.driver);
     }
 
     /// Subscribes a filter, and checks the SUBACK.
@@ -120,14 +120,14 @@ impl Harness {
         }
         let mut bytes = Vec::new();
         let filters = [SubscribeFilter { filter, options }];
-        Subscribe::encode_for(c.version, 1, Properties::trusted(&list), &filters, &mut bytes);
+        Subscribe::encode_with_filters(c.version, 1, Properties::trusted(&list), &filters, &mut bytes);
         self.send(c, &bytes);
         self.settle();
     }
 
     pub fn unsubscribe(&mut self, c: Conn, filter: &str) {
         let mut bytes = Vec::new();
-        Unsubscribe::encode_for(c.version, 1, &[filter], &mut bytes);
+        Unsubscribe::encode_with_filters(c.version, 1, &[filter], &mut bytes);
         self.send(c, &bytes);
         self.settle();
     }
@@ -206,11 +206,11 @@ impl Harness {
 
     pub fn lose(&mut self, c: Conn) {
         let m = &mut self.machines[c.at];
-        m.shard.closed(c.conn, Now(self.now), &mut m.driver);
+        m.shard.on_connection_closed(c.conn, Now(self.now), &mut m.driver);
         self.settle();
     }
 
-    pub fn closed(&self, c: Conn) -> Option<Cause> {
+    pub fn closed(&self, c: Conn) -> Option<ConnectionEndCause> {
         self.machines[c.at].driver.closed.iter().find(|(conn, _)| *conn == c.conn).map(|(_, cause)| *cause)
     }
 
@@ -237,7 +237,8 @@ impl Harness {
 
 /// The facts about an admitted connection.
 pub(super) fn conn_info(id: &str, zone: Zone, gateway: Option<Gateway>) -> ConnInfo {
-    let id_of_listener = format!("{}:tcp:external", gateway.map_or("mqtt", |gateway| gateway.kind.word()));
+    let id_of_listener =
+        format!("{}:tcp:external", gateway.map_or("mqtt", |gateway| gateway.kind.listener_prefix()));
     ConnInfo {
         client_id: id.to_owned(),
         assigned: false,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mqtt::Now;
 
 use super::Harness;
-use crate::holders::Announcement;
+use crate::holders::HolderAnnouncement;
 use crate::routes::{Change, Destination, GroupCount};
 
 impl Harness {
@@ -15,7 +15,7 @@ impl Harness {
         let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> =
             vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
-            let (plain, groups) = self.machines[from].shard.announced();
+            let (plain, groups) = self.machines[from].shard.announced_routes();
             for (to, wanted) in wanted.iter_mut().enumerate() {
                 let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
@@ -37,7 +37,7 @@ impl Harness {
         }
         for (machine, wanted) in self.machines.iter_mut().zip(wanted) {
             let change = |destination: Destination, key: &str, count: Option<GroupCount>| {
-                if crate::routes::shared(key).is_some() {
+                if crate::routes::split_shared_filter(key).is_some() {
                     return Change::Members {
                         destination,
                         key: key.into(),
@@ -86,28 +86,30 @@ impl Harness {
         let now = Now(self.now);
         for m in &mut self.machines {
             for change in m.driver.holder_changes.drain(..) {
-                let Some(announcement) = self.holders[m.node].change(change) else { continue };
+                let Some(announcement) = self.holders[m.node].apply_shard_change(change) else { continue };
                 let others = (0..self.holders.len()).filter(|to| *to != m.node);
                 self.announcements.extend(others.map(|to| (m.node, to, announcement)));
             }
         }
         for (from, to, announcement) in std::mem::take(&mut self.announcements) {
             match (announcement, self.sides[from] == self.sides[to]) {
-                (Announcement::Entry { key, is, .. }, true) => {
-                    self.holders[to].peer_entry(
+                (HolderAnnouncement::Entry { key, is, .. }, true) => {
+                    self.holders[to].update_peer_entry(
                         Destination::peer(from as u16),
                         &key,
                         is.as_ref().map(|b| &b[..]),
                         now,
                     );
                 }
-                (Announcement::Entry { .. }, false) => self.announcements.push((from, to, announcement)),
-                (Announcement::Move(bytes), true) => self.holders[to].peer_moves(&bytes),
-                (Announcement::Move(_), false) => {}
+                (HolderAnnouncement::Entry { .. }, false) => {
+                    self.announcements.push((from, to, announcement))
+                }
+                (HolderAnnouncement::Move(bytes), true) => self.holders[to].apply_peer_moves(&bytes),
+                (HolderAnnouncement::Move(_), false) => {}
             }
         }
         for (node, holders) in self.holders.iter_mut().enumerate() {
-            for change in holders.take_abandoned(now) {
+            for change in holders.take_abandoned_routes(now) {
                 let of_node = self.machines.iter_mut().filter(|m| m.node == node);
                 of_node.for_each(|m| m.driver.interest.apply(&change));
             }

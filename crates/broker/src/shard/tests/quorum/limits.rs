@@ -1,6 +1,6 @@
 //! The limits of one queue, and those of a node's disk and memory.
 
-use config::{Overflow, QueueLimit};
+use config::{OverflowPolicy, QueueLimit};
 use consensus::Shortage;
 
 use super::*;
@@ -11,7 +11,7 @@ fn payload(number: u32) -> String {
     format!("{number:>10000}")
 }
 
-fn limited(count: usize, overflow: Overflow) -> Cluster {
+fn limited(count: usize, overflow: OverflowPolicy) -> Cluster {
     quorum_with(count, |Config { zone, .. }| {
         (zone.max_mqueue_bytes, zone.mqueue_overflow, zone.max_inflight) =
             (Some(100 << 10), overflow, Some(1));
@@ -34,7 +34,7 @@ fn a_full_queue_drops_its_oldest_messages_whether_its_client_is_absent_or_slow()
 
 #[test]
 fn a_queue_that_is_full_of_bytes_drops_its_oldest_messages() {
-    let node = &limited(1, Overflow::DropOldest)[0];
+    let node = &limited(1, OverflowPolicy::DropOldest)[0];
     absent(node, "device", "t", 1);
     absent(node, "member", "$share/g/t", 1);
     let (mut clean, mut publisher) = (watcher(node, "t"), node.client("publisher"));
@@ -50,7 +50,7 @@ fn a_queue_that_is_full_of_bytes_drops_its_oldest_messages() {
 fn a_full_queue_refuses_the_publishers_of_its_topics_on_all_nodes_until_it_has_room() {
     use Reason::{QuotaExceeded, Success};
     for filter in ["t/+", "$share/g/t/+"] {
-        let nodes = limited(2, Overflow::Refuse);
+        let nodes = limited(2, OverflowPolicy::Refuse);
         absent(&nodes[0], "device", filter, 1);
         absent(&nodes[0], "other", "other", 1);
         let answer = |node: &Node, topic, n| node.client("publisher").try_publish(topic, &payload(n), 1);
@@ -99,7 +99,7 @@ fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
 
 #[test]
 fn the_short_memory_of_one_node_refuses_the_publishers_of_all_until_the_consumer_returns() {
-    let nodes = limited(3, Overflow::Refuse);
+    let nodes = limited(3, OverflowPolicy::Refuse);
     let unlimited =
         || nodes[0].connect("device").zone(|zone| zone.max_mqueue_bytes = None).expiry(600).open();
     unlimited().subscribe("t", 1);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use config::Overflow;
+use config::OverflowPolicy;
 
 use super::*;
 
@@ -33,7 +33,9 @@ fn a_short_queue_that_is_full_by_its_new_limit_refuses_until_that_is_raised() {
     publish(node, 1..=3);
     let answer = || node.client("publisher").try_publish("t", "4", 1);
     for (limit, expected) in [(3, Reason::QuotaExceeded), (4, Reason::Success)] {
-        node.set_zone(|zone| (zone.max_mqueue_len, zone.mqueue_overflow) = (Some(limit), Overflow::Refuse));
+        node.set_zone(|zone| {
+            (zone.max_mqueue_len, zone.mqueue_overflow) = (Some(limit), OverflowPolicy::Refuse)
+        });
         node.until("the session has the limit", || node.show("device").unwrap().mqueue_max == limit);
         assert_eq!(answer(), expected);
     }

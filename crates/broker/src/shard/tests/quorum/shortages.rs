@@ -1,12 +1,12 @@
 //! A shortage of memory or disk falls on the largest queues.
 
-use config::Overflow;
+use config::OverflowPolicy;
 
 use super::*;
 use crate::DropReason;
 
 /// A cluster with a connected consumer of `live`, and an absent one of `t` with three messages.
-fn with_good_neighbours(overflow: Overflow) -> (Cluster, Client) {
+fn with_good_neighbours(overflow: OverflowPolicy) -> (Cluster, Client) {
     let nodes =
         quorum_with(3, |config| (config.zone.mqueue_overflow, config.log_bytes) = (overflow, 1 << 20));
     absent(&nodes[0], "small", "t", 1);
@@ -29,7 +29,7 @@ fn shortened(nodes: &Cluster) -> u64 {
 
 #[test]
 fn abandoned_sessions_lose_their_oldest_messages_when_memory_is_short() {
-    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
     (0..5).for_each(|n| absent(&nodes[0], &format!("abandoned-{n}"), "readings", 1));
     nodes[2].limit_memory(100_000);
     let mut publisher = nodes[1].client("sensor");
@@ -44,7 +44,7 @@ fn abandoned_sessions_lose_their_oldest_messages_when_memory_is_short() {
 
 #[test]
 fn an_absent_consumer_loses_its_oldest_messages_when_the_disk_is_short() {
-    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
     absent(&nodes[0], "away", "large", 1);
     nodes.iter().for_each(|node| node.limit_disk(20_000_000));
     let mut publisher = nodes[1].client("camera");
@@ -60,7 +60,7 @@ fn an_absent_consumer_loses_its_oldest_messages_when_the_disk_is_short() {
 
 #[test]
 fn with_refuse_only_messages_for_the_large_backlog_are_refused() {
-    let (nodes, live) = with_good_neighbours(Overflow::Refuse);
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::Refuse);
     absent(&nodes[0], "hoarder", "readings", 1);
     nodes[2].limit_memory(20_000);
     let mut publisher = nodes[1].client("sensor");
@@ -75,7 +75,7 @@ fn with_refuse_only_messages_for_the_large_backlog_are_refused() {
 
 #[test]
 fn a_disk_that_another_program_fills_shortens_no_queue() {
-    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
     nodes[1].fill_disk();
     nodes.wait(20_000);
     assert_eq!(nodes[1].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded);
@@ -86,7 +86,7 @@ fn a_disk_that_another_program_fills_shortens_no_queue() {
 
 #[test]
 fn messages_of_qos_0_go_first() {
-    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
     absent(&nodes[0], "abandoned", "readings", 1);
     let mut publisher = nodes[0].client("sensor");
     for number in 1..=300 {
@@ -117,7 +117,7 @@ fn messages_of_qos_0_have_a_limit_of_their_own() {
 #[test]
 fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memory() {
     let nodes = quorum_with(3, |config| {
-        (config.log_bytes, config.zone.mqueue_overflow) = (100_000, Overflow::Refuse)
+        (config.log_bytes, config.zone.mqueue_overflow) = (100_000, OverflowPolicy::Refuse)
     });
     (0..12).for_each(|n| absent(&nodes[0], &format!("away-{n}"), "readings", 1));
     let mut publisher = nodes[0].client("sensor");
@@ -139,7 +139,7 @@ fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memor
 
 #[test]
 fn delayed_messages_are_refused_only_for_a_large_backlog_or_as_one() {
-    let (nodes, mut live) = with_good_neighbours(Overflow::Refuse);
+    let (nodes, mut live) = with_good_neighbours(OverflowPolicy::Refuse);
     absent(&nodes[0], "abandoned", "readings", 1);
     nodes[2].limit_memory(20_000);
     let mut publisher = nodes[1].client("sensor");

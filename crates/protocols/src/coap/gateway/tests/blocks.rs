@@ -3,7 +3,7 @@
 use super::*;
 
 fn part(uri: &str, body: &[u8], number: u32) -> Message {
-    let (block, payload) = Block { number, ..Block::FIRST }.cut(body).unwrap();
+    let (block, payload) = Block { number, ..Block::FIRST }.slice_body(body).unwrap();
     put(uri, payload).with_block(Block1, block)
 }
 
@@ -19,7 +19,7 @@ fn uploads_from_two_ports_stay_apart_and_one_may_move() {
     {
         world.peer.port = port;
         let response = world.ask(part("mqtt/a", &[byte; 2000], number));
-        assert_eq!((response.header.code, response.block(Block1).unwrap().number), (code, number));
+        assert_eq!((response.header.code, response.block_option(Block1).unwrap().number), (code, number));
     }
     assert_eq!(world.published, [1, 2].map(|byte| ("a".into(), vec![byte; 2000])));
 }
@@ -44,7 +44,7 @@ fn an_upload_with_a_gap_an_excess_or_no_login_publishes_nothing() {
     assert_eq!(codes, [CONTINUE, INCOMPLETE, CONTINUE, CONTINUE, TOO_LARGE, INCOMPLETE, CONTINUE]);
     for request in [put("mqtt/a", &body), part("mqtt/a", &body, 0).with_number(Size1, 3500)] {
         let response = world.ask(request);
-        assert_eq!((response.header.code, response.number(Size1)), (TOO_LARGE, Some(2989)));
+        assert_eq!((response.header.code, response.option_number(Size1)), (TOO_LARGE, Some(2989)));
     }
     world.assert_nothing_remains();
     assert!(world.published.is_empty());
@@ -57,11 +57,11 @@ fn a_notification_waits_for_the_blocks_of_the_one_before() {
     (1..=3).for_each(|byte| world.deliver("a", &[byte; 1030]));
     world.deliver("a", b"short");
     let first = world.acknowledged();
-    assert_eq!((first.number(Size2), world.fx.sent.len()), (Some(1030), 0));
+    assert_eq!((first.option_number(Size2), world.fx.sent.len()), (Some(1030), 0));
     let last = fetch("mqtt/a", 1).encode();
     world.send(&last);
-    assert!(world.next().values(ETag).eq(first.values(ETag)));
-    assert!(world.acknowledged().values(ETag).ne(first.values(ETag)));
+    assert!(world.next().option_values(ETag).eq(first.option_values(ETag)));
+    assert!(world.acknowledged().option_values(ETag).ne(first.option_values(ETag)));
     world.send(&last);
     assert_eq!(world.next().payload(), [1; 6]);
     assert_eq!(world.code(fetch("mqtt/a", 2)), BAD_OPTION);
@@ -71,7 +71,7 @@ fn a_notification_waits_for_the_blocks_of_the_one_before() {
     world.wait(4_000);
     assert_eq!(world.acknowledged().payload(), b"short");
     world.wait(100_000);
-    assert_eq!(world.dropped, [Loss::Expired]);
+    assert_eq!(world.dropped, [LossReason::Expired]);
     assert_eq!(["mqtt/a", "mqtt/a?"].map(|uri| world.code(fetch(uri, 1))), [INCOMPLETE, BAD_REQUEST]);
 }
 

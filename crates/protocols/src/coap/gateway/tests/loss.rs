@@ -10,8 +10,8 @@ struct Wire(Random, Vec<(Now, Vec<u8>)>);
 
 impl Wire {
     fn send(&mut self, datagram: &[u8], now: Now) {
-        for _ in 0..[0, 1, 1, 1, 2][self.0.number() as usize % 5] {
-            let delay_ms = if self.0.number().is_multiple_of(5) { self.0.number() % 8_000 } else { 0 };
+        for _ in 0..[0, 1, 1, 1, 2][self.0.next_u64() as usize % 5] {
+            let delay_ms = if self.0.next_u64().is_multiple_of(5) { self.0.next_u64() % 8_000 } else { 0 };
             self.1.push((now.plus(delay_ms), datagram.into()));
         }
     }
@@ -31,9 +31,9 @@ fn no_confirmed_message_is_lost_or_published_twice() {
         world.ask(observe("mqtt/down", 0));
         (0..MESSAGES).for_each(|number| world.deliver("down", &[number]));
         let bodies: Vec<Vec<u8>> = (0..MESSAGES).map(|number| vec![number; number.into()]).collect();
-        let parts = bodies
-            .iter()
-            .flat_map(|body| (0..).map_while(|number| Block { number, more: false, exponent: 0 }.cut(body)));
+        let parts = bodies.iter().flat_map(|body| {
+            (0..).map_while(|number| Block { number, more: false, exponent: 0 }.slice_body(body))
+        });
         let mut requests: Vec<_> = parts
             .map(|(block, payload)| world.encode(put("mqtt/up", payload).with_block(Block1, block)))
             .collect();
@@ -51,7 +51,7 @@ fn no_confirmed_message_is_lost_or_published_twice() {
                     }
                 };
                 assert!(is_success(got.header.code), "seed {seed}");
-                if let Some(sequence) = got.number(Observe) {
+                if let Some(sequence) = got.option_number(Observe) {
                     up.send(&message::ack(got.header.id), world.now);
                     notified.insert(sequence, got.payload()[0]);
                 } else if requests.first().is_some_and(|request| request[2..4] == datagram[2..4]) {

@@ -15,7 +15,7 @@ use crate::coap::block::Block;
 use crate::coap::code::*;
 use crate::coap::message::CoapOption::*;
 use crate::recorder::{Call, Recorder};
-use crate::session::Loss;
+use crate::session::LossReason;
 
 struct World {
     gateway: Gateway,
@@ -26,7 +26,7 @@ struct World {
     last_id: u16,
     subscriptions: BTreeMap<(SessionId, String), u32>,
     published: Vec<(String, Vec<u8>)>,
-    dropped: Vec<Loss>,
+    dropped: Vec<LossReason>,
 }
 
 impl World {
@@ -187,7 +187,7 @@ impl World {
                 && !shared.peers.awaits_replies()
         );
         let mut budgets =
-            shared.strangers.iter().chain([&shared.incoming, &shared.outgoing, &shared.observations]);
+            shared.unverified.iter().chain([&shared.incoming, &shared.outgoing, &shared.observations]);
         assert!(budgets.all(|budget| budget.used() == 0) && self.gateway.wake_at().is_none());
     }
 }
@@ -200,7 +200,7 @@ fn request(code: u8, uri: &str) -> Message {
         .map(|text| (UriPath, text))
         .chain(query.split_terminator('&').map(|text| (UriQuery, text)));
     let header = Header { kind: Kind::Confirmable, code, id: 0, token: [1; 8].into() };
-    options.fold(Message::new(header), |message, (option, text)| message.with(option, text.as_bytes()))
+    options.fold(Message::new(header), |message, (option, text)| message.with_option(option, text.as_bytes()))
 }
 
 fn put(uri: &str, payload: &[u8]) -> Message {

@@ -7,11 +7,11 @@ fn a_burst_goes_out_one_at_a_time_and_its_excess_is_reported() {
     let mut world = World::new();
     world.ask(observe("mqtt/a/#", 0));
     (0..1003u16).for_each(|number| world.deliver("a/b", &number.to_be_bytes()));
-    assert_eq!(world.dropped, [Loss::QueueFull; 2]);
+    assert_eq!(world.dropped, [LossReason::QueueFull; 2]);
     for (sequence, number) in (1..).zip([0].into_iter().chain(3..1003u16)) {
         let got = world.acknowledged();
         assert_eq!(
-            (got.payload(), got.number(Observe), got.format()),
+            (got.payload(), got.option_number(Observe), got.content_format()),
             (&number.to_be_bytes()[..], Some(sequence), Some(42))
         );
     }
@@ -168,9 +168,9 @@ fn an_observation_has_one_format_and_obeys_accept() {
     for (uri, accept, format) in
         [("ps/a", None, 50), ("ps/a", Some(50), 50), ("mqtt/a", None, 42), ("mqtt/a", Some(0), 0)]
     {
-        assert_eq!(world.ask(observe(uri, 0).with_number(Accept, accept)).format(), Some(format));
+        assert_eq!(world.ask(observe(uri, 0).with_number(Accept, accept)).content_format(), Some(format));
         world.deliver("a", b"1");
-        assert_eq!(world.acknowledged().format(), Some(format));
+        assert_eq!(world.acknowledged().content_format(), Some(format));
         world.ask(observe(uri, 1));
     }
     for get in [request(GET, "ps/a"), observe("ps/a", 0), request(GET, ".well-known/core")] {
@@ -191,7 +191,7 @@ fn an_observation_ends_when_its_topic_gets_another_format() {
     assert_eq!([world.code(request(DELETE, "ps/a")), world.code(put("ps/a", b"1"))], [DELETED, CREATED]);
     world.deliver("a", b"1");
     assert_eq!((world.next().header.code, world.subscriptions.len()), (NOT_ACCEPTABLE, 0));
-    assert_eq!(world.dropped, [Loss::Rejected]);
+    assert_eq!(world.dropped, [LossReason::Rejected]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn each_request_gets_its_code_and_only_valid_ones_are_published() {
         (put("mqtt", b""), BAD_REQUEST),
         (put("mqtt/a/+", b""), BAD_REQUEST),
         (put("mqtt/a\0", b""), BAD_REQUEST),
-        (put("mqtt", b"").with(UriPath, b"\xC0"), BAD_REQUEST),
+        (put("mqtt", b"").with_option(UriPath, b"\xC0"), BAD_REQUEST),
         (put("mqtt/secret", b""), FORBIDDEN),
         (put("mqtt/a?c=d&p=wrong", b""), UNAUTHORIZED),
         (observe("mqtt/#/a", 0), BAD_REQUEST),
@@ -28,7 +28,7 @@ fn each_request_gets_its_code_and_only_valid_ones_are_published() {
         (request(GET, "ps/+"), BAD_REQUEST),
         (request(GET, "ps/$share/g/a"), BAD_REQUEST),
         (request(PUT, "ps/a"), INTERNAL_ERROR),
-        (put("ps/a", b"").with(IfMatch, b""), PRECONDITION_FAILED),
+        (put("ps/a", b"").with_option(IfMatch, b""), PRECONDITION_FAILED),
         (put("ps/secret", b""), FORBIDDEN),
         (request(GET, "ps/secret"), FORBIDDEN),
         (request(DELETE, "ps/secret"), FORBIDDEN),
@@ -111,12 +111,18 @@ fn requests_wait_for_capacity_in_order_and_within_a_limit() {
 fn a_value_is_created_read_updated_and_outdated() {
     let mut world = World::new();
     let created = world.ask(put("ps/a/b", b"1"));
-    assert_eq!((created.header.code, created.texts(LocationPath).unwrap()), (CREATED, vec!["/ps/a/b"]));
+    assert_eq!(
+        (created.header.code, created.option_texts(LocationPath).unwrap()),
+        (CREATED, vec!["/ps/a/b"])
+    );
     assert_eq!(world.code(put("ps/a/b", b"2").with_number(MaxAge, 9)), CHANGED);
     assert_eq!(world.code(request(POST, "ps/a/b").with_number(ContentFormat, 50)), BAD_REQUEST);
     world.wait(2_000);
     let first = world.ask(observe("ps/a/b", 0));
-    assert_eq!((first.payload(), first.number(MaxAge), first.number(Observe)), (&b"2"[..], Some(7), Some(0)));
+    assert_eq!(
+        (first.payload(), first.option_number(MaxAge), first.option_number(Observe)),
+        (&b"2"[..], Some(7), Some(0))
+    );
     world.deliver("a/b", b"3");
     assert_eq!(world.acknowledged().payload(), b"3");
     assert_eq!(world.ask(request(GET, "ps/a/b?c=other")).payload(), b"3");
@@ -127,7 +133,7 @@ fn a_value_is_created_read_updated_and_outdated() {
 
     let link =
         |text: &str| request(POST, "ps/p").with_number(ContentFormat, 40).with_payload(text.as_bytes());
-    assert_eq!(world.ask(link("<x%2Fy>;ct=42")).texts(LocationPath).unwrap(), ["/ps/p/x/y"]);
+    assert_eq!(world.ask(link("<x%2Fy>;ct=42")).option_texts(LocationPath).unwrap(), ["/ps/p/x/y"]);
     assert_eq!(world.code(put("ps/p/x/y", b"")), CHANGED);
     assert_eq!(
         ["<%23>;ct=42", "<x>", "<secret>;ct=42"].map(|text| world.code(link(text))),

@@ -209,14 +209,16 @@ impl Client {
     pub fn send_subscribe(&mut self, filter: &str, qos: u8) -> u16 {
         let (id, options) = (self.next_id(), SubscriptionOptions { qos: q(qos), ..Default::default() });
         let filters = [SubscribeFilter { filter, options }];
-        self.send(|version, bytes| Subscribe::encode_for(version, id, Properties::NONE, &filters, bytes));
+        self.send(|version, bytes| {
+            Subscribe::encode_with_filters(version, id, Properties::NONE, &filters, bytes)
+        });
         id
     }
 
     #[track_caller]
     pub fn unsubscribe(&mut self, filter: &str) {
         let id = self.next_id();
-        self.send(|version, bytes| Unsubscribe::encode_for(version, id, &[filter], bytes));
+        self.send(|version, bytes| Unsubscribe::encode_with_filters(version, id, &[filter], bytes));
         self.wait_for("UNSUBACK", |packet| *packet == Packet::Unsuback(id));
     }
 

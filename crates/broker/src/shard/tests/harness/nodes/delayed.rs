@@ -7,9 +7,9 @@ use mqtt::{Epoch, Message};
 
 use super::super::Machine;
 use super::world::World;
-use crate::delayed::{Key, due, key};
+use crate::delayed::{Key, due_time, key};
 use crate::effects::Effects;
-use crate::replicated::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
+use crate::replicated::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
 
 /// Milliseconds between two looks at the Raft log.
 const LOOK_MS: u64 = 250;
@@ -47,45 +47,61 @@ impl Delayed {
     }
 
     /// Returns the next step, and its query.
-    fn next(&mut self, answer: Option<CopyAnswer>, m: &mut Machine, now: u64) -> (Step, Option<CopyQuery>) {
+    fn next(
+        &mut self,
+        answer: Option<DelayedCopyAnswer>,
+        m: &mut Machine,
+        now: u64,
+    ) -> (Step, Option<DelayedCopyQuery>) {
         let unix = m.driver.epoch;
         match (std::mem::take(&mut self.step), answer) {
             (Step::Idle, _) => {
                 let keys: Vec<Key> =
-                    self.store.keys().copied().take_while(|key| due(*key).0 <= unix).collect();
-                match keys.first().map(|first| unix - due(*first).0 >= INHERIT_MS / 2) {
-                    Some(true) => (Step::Barrier(keys), Some(CopyQuery::Barrier)),
-                    Some(false) => (Step::Inherited(keys.clone()), Some(CopyQuery::Inherited(keys))),
+                    self.store.keys().copied().take_while(|key| due_time(*key).0 <= unix).collect();
+                match keys.first().map(|first| unix - due_time(*first).0 >= INHERIT_MS / 2) {
+                    Some(true) => (Step::Barrier(keys), Some(DelayedCopyQuery::Barrier)),
+                    Some(false) => (Step::Inherited(keys.clone()), Some(DelayedCopyQuery::Inherited(keys))),
                     None if now >= self.look_at => {
                         self.look_at = now + LOOK_MS;
-                        (Step::Chores, Some(CopyQuery::Chores))
+                        (Step::Chores, Some(DelayedCopyQuery::Chores))
                     }
                     None => (Step::Idle, None),
                 }
             }
-            (Step::Logged(keys, batch), _) if batch.is_none_or(|batch| m.shard.is_logged(batch)) => {
+            (Step::Logged(keys, batch), _) if batch.is_none_or(|batch| m.shard.is_batch_committed(batch)) => {
                 self.store.retain(|key, _| !keys.contains(key));
-                (Step::Idle, Some(CopyQuery::Remove(keys)))
+                (Step::Idle, Some(DelayedCopyQuery::Remove(keys)))
             }
             (step, None) => (step, None),
-            (Step::Chores, Some(CopyAnswer::Chores(Chores { orphans: Some((owner, old)), .. }))) => {
-                let new: Vec<Key> =
-                    old.iter().map(|old| key(Epoch(due(*old).0.max(unix)), m.driver.stamp())).collect();
+            (
+                Step::Chores,
+                Some(DelayedCopyAnswer::Chores(DelayedSyncTasks { orphans: Some((owner, old)), .. })),
+            ) => {
+                let new: Vec<Key> = old
+                    .iter()
+                    .map(|old| key(Epoch(due_time(*old).0.max(unix)), m.driver.next_stamp()))
+                    .collect();
                 (
                     Step::Inherit(new.clone()),
-                    Some(CopyQuery::Inherit(owner, old.into_iter().zip(new).collect())),
+                    Some(DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new).collect())),
                 )
             }
-            (Step::Inherit(keys), Some(CopyAnswer::Applied)) => (Step::Load, Some(CopyQuery::Load(keys))),
-            (Step::Load, Some(CopyAnswer::Loaded(messages, rest))) => {
+            (Step::Inherit(keys), Some(DelayedCopyAnswer::Applied)) => {
+                (Step::Load, Some(DelayedCopyQuery::Load(keys)))
+            }
+            (Step::Load, Some(DelayedCopyAnswer::Loaded(messages, rest))) => {
                 self.store.extend(messages);
-                if rest.is_empty() { (Step::Idle, None) } else { (Step::Load, Some(CopyQuery::Load(rest))) }
+                if rest.is_empty() {
+                    (Step::Idle, None)
+                } else {
+                    (Step::Load, Some(DelayedCopyQuery::Load(rest)))
+                }
             }
             (Step::Barrier(keys), Some(_)) => {
-                (Step::Inherited(keys.clone()), Some(CopyQuery::Inherited(keys)))
+                (Step::Inherited(keys.clone()), Some(DelayedCopyQuery::Inherited(keys)))
             }
             (Step::Inherited(keys), Some(answer)) => {
-                let inherited = if let CopyAnswer::Keys(keys) = answer { keys } else { Vec::new() };
+                let inherited = if let DelayedCopyAnswer::Keys(keys) = answer { keys } else { Vec::new() };
                 let own = keys.iter().filter(|key| !inherited.contains(key));
                 let messages: Vec<Message> = own.map(|key| self.store[key].clone()).collect();
                 (Step::Logged(keys, m.shard.publish_all(&messages, &mut Vec::new(), &mut m.driver)), None)

@@ -1,6 +1,6 @@
 //! The disk of a node. It takes all jobs that wait as one batch, and a batch with a sync takes time.
 
-use consensus::{Bytes, Capacity, Checkpoint, Effect, Fork};
+use consensus::{Bytes, Capacity, CheckpointStep, Effect, Fork};
 
 use super::journal::Journal;
 use crate::{ConnId, Ticket};
@@ -116,7 +116,8 @@ impl Job {
     fn needs_sync(&self) -> bool {
         matches!(
             self,
-            Job::Store(..) | Job::Journal(Effect::Sync(_) | Effect::Checkpoint(_, Checkpoint::End { .. }))
+            Job::Store(..)
+                | Job::Journal(Effect::Sync(_) | Effect::Checkpoint(_, CheckpointStep::End { .. }))
         )
     }
 }

@@ -1,6 +1,6 @@
 //! One node beside its shards: its replica, its disk and its clock. The turns are those of `node/shard/worker/replicating.rs`.
 
-use consensus::{Blob, Capacity, Effect, Event, Machine, NodeKey, Read};
+use consensus::{Blob, Capacity, Effect, Event, JournalRead, Machine, NodeKey};
 use mqtt::{Now, Reason};
 
 use super::config::Config;
@@ -9,7 +9,7 @@ use super::disk::{Answer, Disk, Job, Waiter};
 use super::links::Links;
 use super::world::World;
 use crate::Drops;
-use crate::replicated::{Output, Replica};
+use crate::replicated::{Replica, ReplicaOutput};
 
 /// The wall clock at the time 0.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -118,14 +118,17 @@ impl Host {
             return;
         };
         let mut recovery = journal.recover(1, 0);
-        let drafts = recovery.final_state().since(fork).import(self.replica_mut().sessions().known());
+        let drafts = recovery
+            .final_state()
+            .diverged_since(fork)
+            .into_import(self.replica_mut().sessions().surviving_queues());
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 journal.append(address, &record);
             }
         }
         let proposals = drafts.map(|draft| {
-            let all = journal.read(&Read::Bytes(draft.blobs.iter().map(Blob::range).collect()));
+            let all = journal.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
             let intact =
                 draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
             (draft.finish)(intact.collect())
@@ -145,14 +148,14 @@ impl World {
         let (now, host, mut moved) = (Now(self.harness.now), &mut self.hosts[node], false);
         for at in self.harness.machines_of(node) {
             let m = &mut self.harness.machines[at];
-            while m.shard.open_next(now, &mut m.driver) {
+            while m.shard.open_next_session(now, &mut m.driver) {
                 moved = true;
             }
             if let Some(batch) = m.shard.take_batch(now) {
                 let clock = host.clock(now.0);
                 host.replica_mut().submit(batch, clock);
             }
-            m.log.extend(m.shard.log_sessions());
+            m.log.extend(m.shard.take_session_changes());
             m.driver.events.clear();
             host.delayed.store.extend(m.driver.delayed.drain(..));
             let holds = m.driver.stored.drain(..).map(Waiter::Hold);
@@ -172,16 +175,18 @@ impl World {
         let moved = !answers.is_empty();
         for answer in answers {
             match answer {
-                Answer::Synced(address) => host.replica_mut().synced(address),
-                Answer::Read(ticket, all) => host.replica_mut().was_read(ticket, all),
+                Answer::Synced(address) => host.replica_mut().on_synced(address),
+                Answer::Read(ticket, all) => host.replica_mut().on_read_done(ticket, all),
                 Answer::CheckpointWritten(ticket) => {
                     host.replica_mut().checkpoint_written(ticket, true, clock)
                 }
                 Answer::Stored(at, waiter) => {
                     let m = &mut self.harness.machines[at];
                     match waiter {
-                        Waiter::Hold(ticket) => m.shard.release(ticket, Reason::Success, now, &mut m.driver),
-                        Waiter::Sessions(ticket) => m.shard.routes_in(ticket, now, &mut m.driver),
+                        Waiter::Hold(ticket) => {
+                            m.shard.release_hold(ticket, Reason::Success, now, &mut m.driver)
+                        }
+                        Waiter::Sessions(ticket) => m.shard.on_routes_synced(ticket, now, &mut m.driver),
                         Waiter::Output(conn) => self.sockets.release_output(conn),
                     }
                 }
@@ -205,14 +210,14 @@ impl World {
         // Work that takes several turns takes time too.
         host.wake_at = replica.wake_at(clock).map(|at| at.max(now + 1));
         if !output.routes.is_empty() {
-            host.replica_mut().routes_in();
+            host.replica_mut().on_routes_visible();
         }
         host.continue_import(output.imported);
         self.carry_out(node, output);
         true
     }
 
-    pub fn carry_out(&mut self, node: usize, Output { effects, notices, routes, .. }: Output) {
+    pub fn carry_out(&mut self, node: usize, ReplicaOutput { effects, notices, routes, .. }: ReplicaOutput) {
         for effect in effects {
             match effect {
                 Effect::Send(key, frame) => self.send_frame(node, key, frame),

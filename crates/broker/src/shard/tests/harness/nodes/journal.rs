@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use consensus::{Bytes, Checkpoint, RECORD_HEADER_BYTES, Read, Recovery};
+use consensus::{Bytes, CheckpointStep, JournalRead, RECORD_HEADER_BYTES, Recovery};
 
 use crate::replicated::Sessions;
 
@@ -30,10 +30,12 @@ impl Journal {
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.end);
         if !self.checkpoint.is_empty() {
             let first =
-                recovery.checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
+                recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
             for (address, end) in self.records.range(first..) {
-                recovery
-                    .record(*address, &self.bytes[(address + RECORD_HEADER_BYTES) as usize..*end as usize]);
+                recovery.replay_record(
+                    *address,
+                    &self.bytes[(address + RECORD_HEADER_BYTES) as usize..*end as usize],
+                );
             }
         }
         recovery.finish(self.end);
@@ -63,15 +65,15 @@ impl Journal {
         self.synced = self.synced.max(address);
     }
 
-    pub fn read(&self, read: &Read) -> Vec<Bytes> {
+    pub fn read(&self, read: &JournalRead) -> Vec<Bytes> {
         let copy = |range: Range<u64>| {
             let mut bytes = self.bytes[self.clamp(&range)].to_vec();
             bytes.resize((range.end - range.start) as usize, 0);
             bytes.into()
         };
         match read {
-            Read::Bytes(ranges) => ranges.iter().cloned().map(copy).collect(),
-            Read::Records(range) => self
+            JournalRead::Bytes(ranges) => ranges.iter().cloned().map(copy).collect(),
+            JournalRead::Records(range) => self
                 .records
                 .range(range.clone())
                 .map(|(at, end)| copy(at + RECORD_HEADER_BYTES..*end))
@@ -83,11 +85,11 @@ impl Journal {
         self.bytes.iter_mut().skip(address as usize).zip(bytes).for_each(|(old, new)| *old = *new);
     }
 
-    pub fn write_checkpoint(&mut self, step: Checkpoint) {
+    pub fn write_checkpoint(&mut self, step: CheckpointStep) {
         match step {
-            Checkpoint::Begin(piece) => self.unfinished = vec![piece],
-            Checkpoint::Piece(piece) => self.unfinished.push(piece),
-            Checkpoint::End { before, live } => {
+            CheckpointStep::Begin(piece) => self.unfinished = vec![piece],
+            CheckpointStep::Piece(piece) => self.unfinished.push(piece),
+            CheckpointStep::End { before, live } => {
                 self.checkpoint = std::mem::take(&mut self.unfinished);
                 self.records = self.records.split_off(&before);
                 self.collect(before.max(self.collected), &live);

@@ -9,18 +9,18 @@ use mqtt::Now;
 use super::super::{Machine, peer};
 use super::host::Phase;
 use super::world::World;
-use crate::effects::Wait;
-use crate::registry::Absence;
+use crate::effects::Completion;
+use crate::registry::AbsenceReason;
 use crate::replicated::{Replica, Sessions};
 use crate::session_log::StoredSessions;
-use crate::{Eviction, Occupancy};
+use crate::{EvictionOptions, Occupancy};
 
 /// Milliseconds after which a node that stops gives up on the sessions and wills that no other node takes.
 const PATIENCE_MS: u64 = 5_000;
 
 /// The key of the node with this number. The first node founds the Raft log, as it has the lowest key.
 pub(super) fn key(number: usize) -> NodeKey {
-    NodeKey::of(((number as u128 + 1) << 96).to_be_bytes())
+    NodeKey::from_uuid(((number as u128 + 1) << 96).to_be_bytes())
 }
 
 impl World {
@@ -49,7 +49,8 @@ impl World {
             let driver = &mut m.driver;
             (driver.retained, driver.stamps, driver.epoch) =
                 (old.driver.retained, old.driver.stamps, host.clock(now).unix);
-            (driver.disk, driver.unsynced, driver.delayed_max) = (Wait::Later, Some(Vec::new()), usize::MAX);
+            (driver.disk, driver.unsynced, driver.delayed_max) =
+                (Completion::Later, Some(Vec::new()), usize::MAX);
             let mut stored = StoredSessions::default();
             assert!(old.log.iter().all(|entry| stored.apply(&entry.bytes)));
             for session in stored.into_sessions() {
@@ -59,7 +60,7 @@ impl World {
         self.harness.spread_routes();
         (0..nodes)
             .filter(|other| *other != node)
-            .for_each(|other| self.harness.mask(node, other, Absence::Ended));
+            .for_each(|other| self.harness.mask(node, other, AbsenceReason::Ended));
     }
 
     fn begin_replica(&mut self, node: usize, recovery: Recovery<Sessions>) {
@@ -72,7 +73,7 @@ impl World {
             seed,
             is_wanted: host.config.is_quorum(),
             voters: host.config.voters,
-            rack: host.config.rack.map(consensus::Rack::named),
+            rack: host.config.rack.map(consensus::Rack::from_name),
             log_bytes: host.config.log_bytes,
             slice: host.config.slice,
             move_rate: host.config.move_rate,
@@ -135,7 +136,7 @@ impl World {
         };
         let recipients: Vec<_> = (0..self.hosts.len()).filter(stays).map(peer).collect();
         let will_grace_secs = self.hosts[node].config.stop_will_delay_secs;
-        let eviction = Eviction { is_stop: true, server_reference: None, will_grace_secs };
+        let eviction = EvictionOptions { is_stop: true, server_reference: None, will_grace_secs };
         let (now, mut has_work) = (Now(self.harness.now), false);
         self.each_machine(node, |Machine { shard, driver, .. }| {
             if recipients.is_empty() || shard.occupancy() == Occupancy::default() {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use consensus::{NodeKey, Standing};
+use consensus::{MemberState, NodeKey};
 use mqtt::Now;
 
 use super::super::{Harness, peer};
 use super::host::Phase;
 use super::world::World;
-use crate::registry::Absence;
+use crate::registry::AbsenceReason;
 
 /// Milliseconds after which a silent node counts as down. A node whose process has ended does so at once, as its host refuses
 /// connections.
@@ -21,7 +21,7 @@ pub(super) struct Links {
     met: BTreeMap<usize, u64>,
     silent_since: BTreeMap<usize, u64>,
     /// As the replica has it.
-    view: Option<Vec<(NodeKey, Standing)>>,
+    view: Option<Vec<(NodeKey, MemberState)>>,
 }
 
 /// A frame between two replicas.
@@ -81,8 +81,8 @@ impl World {
             own.cluster != missed.cluster || (missed.phase == Phase::Down && own.side == missed.side);
         let since = *self.hosts[node].links.silent_since.entry(other).or_insert(now);
         let absence = match self.harness.masked.get(&(node, other)) {
-            None | Some(Absence::OutOfReach) if has_ended => Absence::Ended,
-            None if now >= since + SILENT_MS => Absence::OutOfReach,
+            None | Some(AbsenceReason::OutOfReach) if has_ended => AbsenceReason::Ended,
+            None if now >= since + SILENT_MS => AbsenceReason::OutOfReach,
             _ => return,
         };
         self.frames.retain(|frame| (frame.from, frame.to) != (node, other));
@@ -97,13 +97,15 @@ impl World {
             .enumerate()
             .filter(|(other, host)| *other != node && host.cluster == own.cluster);
         let members = members.map(|(other, host)| match self.harness.masked.get(&(node, other)) {
-            None => (host.key, Standing::Running),
-            Some(_) if host.is_cleaned => (host.key, Standing::Absent),
-            Some(Absence::Ended) if own.links.met.contains_key(&other) => (host.key, Standing::Ended),
-            Some(_) => (host.key, Standing::Down),
+            None => (host.key, MemberState::Running),
+            Some(_) if host.is_cleaned => (host.key, MemberState::Absent),
+            Some(AbsenceReason::Ended) if own.links.met.contains_key(&other) => {
+                (host.key, MemberState::Ended)
+            }
+            Some(_) => (host.key, MemberState::Down),
         });
         let gone = self.gone.iter().filter(|(cluster, _)| *cluster == own.cluster);
-        let view: Vec<_> = members.chain(gone.map(|(_, key)| (*key, Standing::Gone))).collect();
+        let view: Vec<_> = members.chain(gone.map(|(_, key)| (*key, MemberState::Gone))).collect();
         let host = &mut self.hosts[node];
         if host.is_active() && host.links.view.as_ref() != Some(&view) {
             let clock = host.clock(self.harness.now);
@@ -140,9 +142,9 @@ impl Harness {
         let (destination, now) = (peer(other), Now(self.now));
         let (own, others) = (self.machines_of(node), self.machines_of(other));
         for m in &mut self.machines[own.clone()] {
-            m.shard.peer_forgotten(destination, now, &mut m.driver);
+            m.shard.handle_peer_left(destination, now, &mut m.driver);
         }
-        self.mask(node, other, Absence::Ended);
+        self.mask(node, other, AbsenceReason::Ended);
         self.late_claims.retain(|(from, to, ..)| !(others.contains(from) && own.contains(to)));
         for from in others {
             for (client, stamp) in self.machines[from].claimed.clone() {
@@ -154,16 +156,18 @@ impl Harness {
         self.holders[other].visit(None, &mut collect_into(&mut holders));
         self.exclusive[other].visit(None, &mut collect_into(&mut filters));
         self.announcements.retain(|(from, to, _)| (*from, *to) != (other, node));
-        self.holders[node].forget(destination);
+        self.holders[node].remove_peer(destination);
         self.holders[node].set_node_key(destination, other as u64 + 1);
-        holders
-            .iter()
-            .for_each(|(key, value)| self.holders[node].peer_entry(destination, key, Some(value), now));
-        self.holders[node].peer_complete(destination);
-        self.exclusive[node].forget(destination);
+        holders.iter().for_each(|(key, value)| {
+            self.holders[node].update_peer_entry(destination, key, Some(value), now)
+        });
+        self.holders[node].finish_peer_snapshot(destination);
+        self.exclusive[node].remove_peer(destination);
         for (filter, value) in filters {
             let filter = String::from_utf8_lossy(&filter).into();
-            self.decide(node, |exclusive, out| exclusive.peer_entry(destination, &filter, Some(&value), out));
+            self.decide(node, |exclusive, out| {
+                exclusive.update_peer_claim(destination, &filter, Some(&value), out)
+            });
         }
     }
 }

@@ -285,8 +285,8 @@ impl Node {
     pub fn adopt_all(&self) -> usize {
         self.world.change(|world| {
             let mut left = 0;
-            world.hosts[self.number].replica_mut().want();
-            world.each_machine(self.number, |m| left += m.shard.adopt_all());
+            world.hosts[self.number].replica_mut().request_replication();
+            world.each_machine(self.number, |m| left += m.shard.replicate_all_sessions());
             left
         })
     }

@@ -11,7 +11,7 @@ use super::super::Machine;
 use super::client;
 use super::world::World;
 use crate::shard::deliver::OUTPUT_HIGH_BYTES;
-use crate::{ConnId, ConnInfo, Input, Passing};
+use crate::{AllowedPackets, ConnId, ConnInfo, PacketInput};
 
 /// Bytes that the kernels buffer for a client which does not read.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -138,7 +138,7 @@ impl World {
             }
             if socket.is_dropped {
                 if is_open {
-                    m.shard.closed(*conn, now, &mut m.driver);
+                    m.shard.on_connection_closed(*conn, now, &mut m.driver);
                     m.driver.paused.retain(|paused| paused != conn);
                     moved = true;
                 }
@@ -194,7 +194,13 @@ impl Socket {
             match (packet, self.info.take()) {
                 (Packet::Connect(connect), Some(info)) => shard.connect(conn, &connect, info, now, driver),
                 (packet, _) => {
-                    used += shard.packets(conn, packet, Input { bytes, packet: frame.length }, now, driver)
+                    used += shard.handle_packets(
+                        conn,
+                        packet,
+                        PacketInput { bytes, packet: frame.length },
+                        now,
+                        driver,
+                    )
                 }
             }
         }
@@ -221,18 +227,18 @@ impl Socket {
         }
         let was_full = bytes.len() >= OUTPUT_HIGH_BYTES / 2;
         if was_full {
-            shard.writable(conn, driver);
+            shard.on_writable(conn, driver);
         }
         was_full
     }
 }
 
-fn passes(packet: &Packet<'_>, passing: Passing) -> bool {
+fn passes(packet: &Packet<'_>, passing: AllowedPackets) -> bool {
     match packet {
-        Packet::Subscribe(_) => passing == Passing::Subscriptions,
-        Packet::Publish(_) => passing != Passing::Subscriptions,
-        Packet::Pingreq => passing == Passing::MessagesAndPings,
-        Packet::Ack(ack) => passing != Passing::Subscriptions && ack.kind != AckKind::Pubrel,
+        Packet::Subscribe(_) => passing == AllowedPackets::Subscriptions,
+        Packet::Publish(_) => passing != AllowedPackets::Subscriptions,
+        Packet::Pingreq => passing == AllowedPackets::MessagesAndPings,
+        Packet::Ack(ack) => passing != AllowedPackets::Subscriptions && ack.kind != AckKind::Pubrel,
         _ => false,
     }
 }

@@ -1,38 +1,43 @@
-//! Bytes that share the buffers of the messages among them. So a session moves to another node without a copy of its queue.
+//! A byte sequence that refers to the buffers of its messages. A session thus moves to another node without a copy of its
+//! queue.
 
 use std::ops::Range;
 
 use mqtt::Message;
 
-/// A sequence of bytes.
+/// A byte sequence that consists of its own bytes and of shared message buffers.
 #[derive(Default)]
-pub struct Parcel {
-    /// All bytes but those of the messages.
+pub struct ByteChain {
+    /// All bytes except the bytes of the messages.
     pub(crate) own: Vec<u8>,
-    shared: Vec<Shared>,
+    shared: Vec<SharedSegment>,
     shared_bytes: usize,
 }
 
-struct Shared {
-    /// The own bytes before it, and all bytes up to its end.
+struct SharedSegment {
+    /// The number of `own` bytes before this message. `end` is the offset of the message's end in the whole sequence.
     own_before: usize,
     end: usize,
     message: Message,
 }
 
-impl From<Vec<u8>> for Parcel {
-    fn from(own: Vec<u8>) -> Parcel {
-        Parcel { own, ..Parcel::default() }
+impl From<Vec<u8>> for ByteChain {
+    fn from(own: Vec<u8>) -> ByteChain {
+        ByteChain { own, ..ByteChain::default() }
     }
 }
 
-impl Parcel {
-    /// Appends the bytes of a message behind their length in four bytes.
+impl ByteChain {
+    /// Appends the bytes of a message with a four-byte length prefix.
     pub(crate) fn put_message(&mut self, message: &Message) {
         let bytes = message.as_bytes().len();
         self.own.extend_from_slice(&(bytes as u32).to_be_bytes());
         self.shared_bytes += bytes;
-        self.shared.push(Shared { own_before: self.own.len(), end: self.size(), message: message.clone() });
+        self.shared.push(SharedSegment {
+            own_before: self.own.len(),
+            end: self.size(),
+            message: message.clone(),
+        });
     }
 
     /// The number of bytes.
@@ -41,7 +46,7 @@ impl Parcel {
     }
 
     /// Copies the bytes that lie within the range.
-    pub fn copy(&self, range: Range<usize>) -> Vec<u8> {
+    pub fn copy_range(&self, range: Range<usize>) -> Vec<u8> {
         let first = self.shared.partition_point(|shared| shared.end <= range.start);
         let before = first.checked_sub(1).map(|last| &self.shared[last]);
         let (mut own_at, mut at) = before.map_or((0, 0), |shared| (shared.own_before, shared.end));
@@ -52,7 +57,7 @@ impl Parcel {
             at += piece.len();
             at < range.end
         };
-        for Shared { own_before, message, .. } in &self.shared[first..] {
+        for SharedSegment { own_before, message, .. } in &self.shared[first..] {
             let own = &self.own[std::mem::replace(&mut own_at, *own_before)..*own_before];
             if !(add(own) && add(message.as_bytes())) {
                 break;
@@ -64,6 +69,6 @@ impl Parcel {
 
     /// Copies all bytes.
     pub fn to_vec(&self) -> Vec<u8> {
-        self.copy(0..self.size())
+        self.copy_range(0..self.size())
     }
 }

@@ -20,7 +20,7 @@ fn replaced(seed: u64) -> Harness {
 }
 
 fn waits(harness: &Harness, i: usize) -> bool {
-    harness.node(i).vacancy().is_some()
+    harness.node(i).replaced_member().is_some()
 }
 
 /// Asserts that the node waits, or does not, in each moment of that time.

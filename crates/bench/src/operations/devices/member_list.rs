@@ -17,7 +17,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(45);
 const PROBE: &[u8] = b"probe";
 
 #[derive(Default)]
-pub(super) struct Roster {
+pub(super) struct MemberList {
     /// The first `residents` stay connected and publish. The others are absent most of the time.
     pub devices: Vec<Device>,
     pub residents: usize,
@@ -29,9 +29,9 @@ pub(super) struct Roster {
     dials: BTreeSet<(u64, usize)>,
 }
 
-impl Roster {
-    pub fn new(devices: Vec<Device>, residents: usize, addresses: Range<usize>) -> Roster {
-        Roster { devices, residents, addresses, ..Roster::default() }
+impl MemberList {
+    pub fn new(devices: Vec<Device>, residents: usize, addresses: Range<usize>) -> MemberList {
+        MemberList { devices, residents, addresses, ..MemberList::default() }
     }
 
     pub fn arrive(&mut self, index: usize) {
@@ -125,7 +125,7 @@ impl Roster {
     }
 }
 
-impl Callbacks for Roster {
+impl Callbacks for MemberList {
     fn opened(&mut self, connections: &mut Connections, id: usize) {
         let index = self.by_connection[&id];
         let device = &mut self.devices[index];

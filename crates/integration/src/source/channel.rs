@@ -1,4 +1,4 @@
-//! The side of the node that a running source sees.
+//! The source channel: the interface through which a running source uses its node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,27 +6,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use mqtt::Message;
-use node::{Node, Phase, Publisher};
+use node::{LifecyclePhase, Node, Publisher};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::publishing::{publish_safely, publishable};
+use super::publishing::{filter_publishable, publish_until_confirmed};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Publishes the messages of one source, and counts them.
-pub struct Inlet {
-    /// Of the resource.
+pub struct SourceChannel {
+    /// The id of the resource.
     pub id: String,
     pub node: Arc<Node>,
     publisher: Publisher,
     pub(super) metrics: Mutex<SourceMetrics>,
     pub(super) is_ending: watch::Sender<bool>,
     is_deleted: AtomicBool,
-    pub(super) demand: Mutex<Demand>,
+    pub(super) demand: Mutex<WantedFilters>,
     wants_check: Arc<Notify>,
     logged_at: Mutex<Option<Instant>>,
 }
@@ -54,17 +54,17 @@ pub struct SourceMetrics {
 /// The state of a source that peers poll.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
-    /// The node runs the source, or stands by.
+pub struct SourceReport {
+    /// Whether the node takes part in the election, as the active node or as a standby.
     pub(super) is_candidate: bool,
     pub(super) is_active: bool,
-    pub(super) demand: Option<Demand>,
+    pub(super) demand: Option<WantedFilters>,
 }
 
 /// The filters that the clients of one node want from a source.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Demand {
-    /// 0 without any filter.
+pub(crate) struct WantedFilters {
+    /// A hash of the filters, or 0 if there are none.
     pub digest: u64,
     #[serde(serialize_with = "serialize_shared", deserialize_with = "deserialize_shared")]
     pub filters: Arc<BTreeSet<String>>,
@@ -78,12 +78,12 @@ fn deserialize_shared<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Arc<BTr
     BTreeSet::deserialize(from).map(Arc::new)
 }
 
-/// Counts messages as waiting, also if the wait is cancelled.
-struct Waiting<'a>(&'a Inlet, u64);
+/// A guard that counts messages as `waiting` until it is dropped, so the count stays right if the wait is cancelled.
+struct WaitingGuard<'a>(&'a SourceChannel, u64);
 
-impl Inlet {
-    pub(super) fn new(id: &str, node: &Arc<Node>, wants_check: Arc<Notify>) -> Inlet {
-        Inlet {
+impl SourceChannel {
+    pub(super) fn new(id: &str, node: &Arc<Node>, wants_check: Arc<Notify>) -> SourceChannel {
+        SourceChannel {
             id: id.to_owned(),
             node: node.clone(),
             publisher: node.publisher(),
@@ -96,23 +96,24 @@ impl Inlet {
         }
     }
 
-    /// Publishes messages with valid topics in their order, and returns when a client would have got its PUBACK for each. Under
-    /// back-pressure it waits without a limit, and on a node that stops it may never return.
+    /// Publishes the messages with valid topics in order, and returns when a client would have got a PUBACK for each. Under
+    /// back-pressure it waits without a time limit, and on a stopping node it may never return.
     pub async fn publish(&self, messages: &[Message]) {
-        let messages = &publishable(&self.node, messages, |why| self.count_failed(why));
+        let messages = &filter_publishable(&self.node, messages, |why| self.count_failed(why));
         let count = messages.len() as u64;
         self.metrics.lock().waiting += count;
-        let _waiting = Waiting(self, count);
-        publish_safely(&self.node, &self.publisher, messages).await;
+        let _waiting = WaitingGuard(self, count);
+        publish_until_confirmed(&self.node, &self.publisher, messages).await;
         self.metrics.lock().published += count;
     }
 
-    /// Returns when the resource was changed or deleted, or the node stops.
-    pub async fn ending(&self) {
+    /// Waits until the source has to stop, because the resource was changed or deleted, or the node is stopping.
+    pub async fn wait_for_stop(&self) {
         let _ = self.is_ending.subscribe().wait_for(|is_ending| *is_ending).await;
     }
 
-    /// True if the source ends because this node no longer has the resource. A cluster that the node has left may still have it.
+    /// True if the source stops because this node no longer has the resource. A cluster that the node has left may still
+    /// have it.
     pub(crate) fn is_deleted(&self) -> bool {
         self.is_deleted.load(Ordering::Relaxed)
     }
@@ -121,15 +122,15 @@ impl Inlet {
         self.is_deleted.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_demand(&self, filters: BTreeSet<String>) {
+    pub(crate) fn set_wanted_filters(&self, filters: BTreeSet<String>) {
         let digest = filters.iter().fold(0, |seed, filter| xxh3_64_with_seed(filter.as_bytes(), seed));
-        *self.demand.lock() = Demand { digest, filters: Arc::new(filters) };
+        *self.demand.lock() = WantedFilters { digest, filters: Arc::new(filters) };
     }
 
-    pub(crate) fn report(&self, known: Option<u64>) -> Report {
+    pub(crate) fn report(&self, known: Option<u64>) -> SourceReport {
         let demand = self.demand.lock().clone();
-        Report {
-            is_candidate: self.node.phase() == Phase::Running && !*self.is_ending.borrow(),
+        SourceReport {
+            is_candidate: self.node.phase() == LifecyclePhase::Running && !*self.is_ending.borrow(),
             is_active: self.metrics.lock().is_active,
             demand: known.is_some_and(|known| known != demand.digest).then_some(demand),
         }
@@ -139,8 +140,8 @@ impl Inlet {
         self.metrics.lock().is_active = is_active;
     }
 
-    /// Has [`super::Source::check`] called now, so that the status and the alarm follow a change at once.
-    pub fn health_has_changed(&self) {
+    /// Triggers [`super::Source::check`] now, so that the status and the alarm reflect a change immediately.
+    pub fn request_health_check(&self) {
         self.wants_check.notify_one();
     }
 
@@ -160,7 +161,7 @@ impl Inlet {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitingGuard<'_> {
     fn drop(&mut self) {
         self.0.metrics.lock().waiting -= self.1;
     }

@@ -1,0 +1,93 @@
+//! Peer status that a starting or stopping node needs: whether the peers' tables have arrived, and whether peers accept
+//! sessions.
+
+use std::time::Duration;
+
+use cluster::bus::handshake::Peer;
+use cluster::{Cause, DownReason, LinkState, MemberLink};
+use tokio::sync::oneshot;
+
+use super::Control;
+use super::message::{CatchUpProgress, PeerHandoffStatus};
+use super::peers::LaneState;
+use super::wire_ids::{CAN_TAKE_OFFERS, REQUEST_HANDOFF_STATUS, REQUEST_SYNC};
+use crate::availability::{HandoffStatus, LifecyclePhase};
+use crate::shard::message::{Reply, send_reply};
+
+/// Timeout for a peer to report its handoff status.
+const LIMIT: Duration = Duration::from_secs(2);
+
+impl Control {
+    pub(super) fn record_handoff_support(&mut self, peer: &Peer) {
+        if peer.capabilities & CAN_TAKE_OFFERS == 0 {
+            self.outdated.insert(peer.id);
+        } else {
+            self.outdated.remove(&peer.id);
+        }
+    }
+
+    /// Asks each member that may be running for its handoff status. An answer also proves that all earlier frames on the
+    /// link have arrived, so a peer with an older release is sent a request too, of a kind that it knows.
+    pub(super) fn ask_handoff_statuses(&mut self, reply: Reply<Vec<PeerHandoffStatus>>) {
+        let (now, mut asked) = (self.fx.clock.cluster_now(), Vec::new());
+        for link in self.node.member_links(now).into_iter().filter(may_be_running) {
+            let is_outdated = self.outdated.contains(&link.id);
+            let kind = if is_outdated { REQUEST_SYNC } else { REQUEST_HANDOFF_STATUS };
+            let (sender, response) = oneshot::channel();
+            if let Ok(request) = self.node.request(link.id, kind, &[], LIMIT, now) {
+                self.fx.requests.insert(request, sender);
+            }
+            asked.push((link.name.to_string(), self.fx.peer(link.id).destination, is_outdated, response));
+        }
+        tokio::task::spawn_local(async move {
+            let mut peers = Vec::new();
+            for (name, destination, is_outdated, response) in asked {
+                let handoff_status = match response.await {
+                    _ if is_outdated => HandoffStatus::Outdated,
+                    Ok(Ok(body)) => HandoffStatus::decode(&body),
+                    _ => HandoffStatus::NotNow,
+                };
+                peers.push(PeerHandoffStatus { name, destination, handoff_status });
+            }
+            send_reply(reply, peers);
+        });
+    }
+
+    pub(super) fn answer_handoff_status_requests(&mut self) {
+        for request in std::mem::take(&mut self.fx.deferred.handoff_status_requests) {
+            let phase = self.shared.service.read().phase;
+            let handoff_status = match phase {
+                LifecyclePhase::Stopping => HandoffStatus::Stopping,
+                _ if self.shared.accepts_offered_session(0) => HandoffStatus::Recipient,
+                _ => HandoffStatus::NotNow,
+            };
+            self.node.respond(request, Ok(&handoff_status.encode()));
+        }
+    }
+
+    pub(super) fn catch_up_progress(&self) -> CatchUpProgress {
+        let links = self.node.member_links(self.fx.clock.cluster_now());
+        let lacks_tables = |link: &MemberLink| {
+            link.state == LinkState::Connected && self.node.held_sequence(link.id).is_none()
+        };
+        let is_unknown = |link: &MemberLink| {
+            link.state != LinkState::Connected && link.failure.is_none() && !link.is_apart
+        };
+        let lacks_lanes =
+            self.fx.peers.running().flat_map(|peer| &peer.lanes).any(|lane| *lane != LaneState::Connected);
+        if links.iter().any(lacks_tables) {
+            CatchUpProgress::Copying
+        } else if lacks_lanes || links.iter().any(is_unknown) {
+            CatchUpProgress::Connecting
+        } else {
+            CatchUpProgress::Done
+        }
+    }
+}
+
+/// Returns whether a member may be running. A member that was silent still counts as down while its new link is set up.
+fn may_be_running(link: &MemberLink) -> bool {
+    let may_return =
+        link.down == Some(DownReason::Silent) && link.failure != Some(Cause::NodeDown) && !link.is_apart;
+    link.state != LinkState::Down || may_return
+}
